@@ -29,12 +29,15 @@ __all__ = [
 
 
 class Verb(StrEnum):
-    """What a step does. Every step is quick, and leaves the waiting to the controller."""
+    """What a step does. Every step is quick, and leaves the waiting to the controller.
+
+    A job belongs to the service, such as its migration. A task is the plane's own work on a snapshot: see `Task`.
+    """
 
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
     BACK_UP = auto()  # create the backup's run, or start it
     STOP_ALL = auto()  # stop every replica that is not replaced yet
-    RUN_TASK = auto()
+    RUN_TASK = auto()  # start the `Task` that `Step.job` names
     TIDY = auto()  # remove what a task has left
     START_ALL = auto()  # start the stopped replicas again
     CREATE_JOB = auto()
@@ -48,7 +51,7 @@ class Verb(StrEnum):
     SWEEP = auto()  # ask the children of an exited copy to exit
     KILL = auto()
     COMMIT = auto()  # the new copy takes the old one's place
-    RESTORE = auto()  # the old copy takes its place again
+    RESTORE = auto()  # put the old copy of a replica back; this touches no data, unlike `Task.RESTORE`
 
 
 SNAPSHOT_VERBS = frozenset({Verb.STOP_ALL, Verb.RUN_TASK, Verb.TIDY, Verb.START_ALL})
@@ -58,8 +61,8 @@ class Task(StrEnum):
     """The work that a helper container does on the data of a snapshot."""
 
     CHECK = auto()  # that the data can be copied and restored, and that there is room
-    COPY = auto()
-    RESTORE = auto()
+    COPY = auto()  # copy the data into a new snapshot
+    RESTORE = auto()  # put the data of a snapshot back; this is not `Verb.RESTORE`, which puts an old container back
 
 
 class Stage(IntEnum):
@@ -72,8 +75,8 @@ class Stage(IntEnum):
     COPY = 30  # or restore, in a rollback
     JOBS = 40
     REPLACE = 50
-    UNDO = 60
-    RESUME = 70
+    UNDO = 60  # restore the snapshot
+    RESUME = 70  # start the stopped replicas again
 
 
 class JobProgress(StrEnum):
@@ -93,6 +96,7 @@ class Step(Record):
 
     @property
     def name(self) -> str:
+        """The step's key in `Replacement.done_at`, such as `stop` for the old copy and `stop new` for the new copy."""
         return f"{self.verb} new" if self.new else self.verb.value
 
 
@@ -141,7 +145,7 @@ class Replacement(Record):
     old: OldCopy = OldCopy.SERVING
     done_at: Mapping[str, Micros] = {}  # when each of its steps was done, by the step's name
     unreachable: bool = False  # no health check reached the new copy when it was last judged
-    protected: bool = False  # the new copy is within its start allowance
+    protected: bool = False  # the new copy is within its start allowance: it may be migrating data
 
 
 class Failed(StrEnum):
@@ -168,7 +172,10 @@ _WRITTEN_SINCE_COPY = (DataState.RESUMED, DataState.IN_USE, DataState.OVERRULED)
 
 
 class Rollout(Record):
-    """The progress of a deploy, rollback or rolling restart. Replicas are named by their ids."""
+    """The progress of a deploy, rollback or rolling restart.
+
+    Replicas are named by their ids. In the comments on the fields, "it" is the rollout.
+    """
 
     # What it is for
     kind: str = ""  # of its action
@@ -213,7 +220,7 @@ class Rollout(Record):
     replacing: bool = False  # it has begun its first replacement
     replacement: Replacement | None = None
     replaced: Mapping[str, str] = {}  # by replica: the identity of its new copy if that was seen ready, else ""
-    replaced_at: Micros = 0
+    replaced_at: Micros = 0  # when the latest replacement was committed
     updated: int = 0
     total: int = 0
     checks: Mapping[str, CheckState] = {}
@@ -222,7 +229,7 @@ class Rollout(Record):
     retries: int = 0  # replacements that were reverted because of such an outage
 
     # What people have decided
-    promoted: int = 0  # it does not pause until more replicas than this are updated
+    promoted: int = 0  # a count of replicas: it does not pause until more than this many are updated
     paused: bool = False  # it has reached one of its timed pauses
     paused_by: str = ""  # an operator
     confirmed: tuple[str, ...] = ()  # the risks to its data that a person has accepted
@@ -242,45 +249,56 @@ class Rollout(Record):
 
     @property
     def start_first(self) -> bool:
-        """Whether the new copy of that replica starts beside the old one."""
+        """Whether the replacement in progress starts its new copy beside the old copy."""
         return self.replacement is not None and self.replacement.order is Order.START_FIRST
 
     @property
     def stopped_old(self) -> bool:
-        """Whether a step may have stopped the old copy of that replica."""
+        """Whether a step may have stopped the old copy of the replica that is being replaced."""
         return self.replacement is not None and self.replacement.old is OldCopy.STOPPED
 
     @property
     def has_new_copy(self) -> bool:
-        """Whether a replacement is in progress, and is not being reverted."""
+        """Whether a replacement is in progress, and is not being reverted. Its new copy need not be created yet."""
         return self.replacement is not None and self.replacement.direction is Direction.FORWARD
 
     @property
     def has_started_new_copy(self) -> bool:
+        """Whether the replacement in progress has done its START step."""
         return self.replacement is not None and Verb.START in self.replacement.done_at
 
     @property
     def runs_job(self) -> bool:
+        """Whether a job has been started, and its result is not recorded yet."""
         return JobProgress.STARTED in self.jobs.values()
 
     @property
     def is_at_work(self) -> bool:
-        """Whether it is in the middle of a replica, a job or a snapshot."""
+        """Whether the rollout is replacing a replica, runs a job, or has replicas stopped for a snapshot."""
         return bool(self.replica or self.stopped) or self.runs_job
 
     @property
     def keeps_writes(self) -> bool:
-        """Whether a replica may have written to the data during this rollout, so that a halt does not undo it all."""
-        return self.data in _WRITTEN_SINCE_COPY if self.release else bool(self.replaced)
+        """Whether a replica may have written to the data during this rollout, so that a halt cannot undo everything.
+
+        A release knows that from its data state. Any other rollout assumes it once a replica is replaced.
+        """
+        if self.release:
+            return self.data in _WRITTEN_SINCE_COPY
+        return bool(self.replaced)
 
     @property
     def has_begun_restore(self) -> bool:
-        """Whether it is a rollback that has begun to put the earlier data back."""
+        """Whether the rollout is a rollback that has begun to put the earlier data back."""
         return not self.release and self.data in _RESTORE_BEGUN
 
     @property
     def is_one_way(self) -> bool:
-        """Whether its stopped replicas no longer fit the data, so that even a halt has to replace them."""
+        """Whether the replicas that are stopped for a snapshot no longer fit the data.
+
+        Their old copies must then not start again, so even a halted rollout replaces them. A release is one-way once a
+        new replica may have served. A rollback is one-way once its restore, or that of another member, has begun.
+        """
         if not self.stopped:
             return False
         if self.release:
@@ -289,58 +307,61 @@ class Rollout(Record):
 
     @property
     def leaves_migrated_data(self) -> bool:
-        """Whether a halt leaves every old replica on data that one of its jobs may have changed."""
+        """Whether a halt leaves all the old replicas running on data that a job of the release may have changed."""
         if not self.jobs or self.replaced:
             return False
-        if not self.stopped_at or self.uncovered:
+        snapshot_covers_all_data = bool(self.stopped_at) and not self.uncovered
+        if not snapshot_covers_all_data:
             return True
+        # The snapshot undoes the job, unless the snapshot is gone, or restoring it would lose later writes.
         return self.data is DataState.NOT_RESTORED or self.keeps_writes
 
     @property
     def needs_person(self) -> bool:
-        """Whether it is stalled: its wait has no end of its own."""
+        """Whether the rollout is stalled: it is in a wait that may never end unless a person acts."""
         return self.wait is not None and self.wait.way_out is not None
 
     @property
     def until(self) -> Micros | None:
-        """The end of the timed pause that it is in, if any."""
+        """The end of the timed pause that the rollout is in, if any."""
         return None if self.wait is None else self.wait.until
 
     @property
     def unconfirmed(self) -> tuple[str, ...]:
-        """The risks to its data that it waits for a person to accept."""
+        """The risks to the service's data that a person has to accept before the rollout goes on."""
         return self.wait.detail if self.wait is not None and self.wait.reason is WaitReason.RISKS else ()
 
     @property
     def awaits_approval(self) -> bool:
-        """Whether its next replica waits for a person's approval."""
+        """Whether the rollout waits for a person's approval before its next replica."""
         return self.wait is not None and self.wait.way_out is WayOut.APPROVE
 
     @property
     def restore_stalled(self) -> bool:
-        """Whether its restore, or the stop before the restore, waits for a person."""
+        """Whether the restore of the data, or the stop of the replicas before that restore, waits for a person."""
         return self.wait is not None and self.wait.way_out is WayOut.ACCEPT
 
     @property
     def stalled_by(self) -> Rejection | None:
-        """The rejection whose retries have lasted long enough to need a person."""
+        """The failure of the step that is being retried, if the rollout is stalled. Otherwise None."""
         return self.rejection if self.needs_person else None
 
     @property
     def is_stuck_one_way(self) -> bool:
-        """Whether it has halted, and can neither replace its stopped replicas nor start them."""
+        """Whether a halted rollout can neither replace its stopped replicas, nor start their old copies on the data."""
         if not (self.is_one_way and self.halt is not None and self.needs_person):
             return False
-        if self.rejection is not None and self.rejection.step.verb is Verb.START:
-            return False  # a repair takes the start over
-        return self.replacement is not None and self.replica not in self.replaced
+        start_has_failed = self.rejection is not None and self.rejection.step.verb is Verb.START
+        if start_has_failed:  # the new copy exists, so a repair can start it
+            return False
+        return self.replacement is not None and self.replica not in self.replaced  # it is stalled before the commit
 
     @property
     def may_be_aborted(self) -> bool:
-        """Whether an abort would change its course.
+        """Whether an abort would change what the rollout does. It would not if the rollout has halted already.
 
-        A rollback that has begun its restore is completed in any case. If it stalls after the restore, an abort is the
-        first step towards starting the stopped replicas anyway.
+        A rollback that has begun its restore is completed in any case. Only if that rollback stalls after the restore
+        may it be aborted, as the first step towards starting the stopped replicas anyway.
         """
         if self.halt is not None:
             return False

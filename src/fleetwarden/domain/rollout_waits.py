@@ -59,7 +59,7 @@ class WaitReason(StrEnum):
 
 
 class WayOut(StrEnum):
-    """What a person can do about a wait that has no end of its own."""
+    """What a person can do about a wait that may never end by itself."""
 
     APPROVE = auto()
     PROMOTE = auto()
@@ -70,6 +70,8 @@ class WayOut(StrEnum):
 
 
 class _Rule(Record):
+    """The text of one reason to wait. With a `way_out`, the wait is a stall, which needs a person."""
+
     text: str  # `{0}` and `{1}` stand for the parts of the wait's detail, and `{all}` for all of them
     way_out: WayOut | None = None
 
@@ -141,4 +143,5 @@ class Wait(Record):
 
 
 def wait_for(reason: WaitReason, *detail: str) -> Wait:
+    """Return a wait. `detail` fills the placeholders in the reason's text."""
     return Wait(reason=reason, detail=detail)

@@ -63,20 +63,22 @@ class RolloutEvidence:
         self._observations = observations
         self._signals = signals
         self._poll_s = poll_s
+        # Both caches are by action, and have the time of the read with its result.
         self._readings: dict[int, tuple[Micros, Mapping[str, Reading]]] = {}
         self._outages: dict[int, tuple[Micros, str]] = {}
 
     def keep(self, actions: Collection[int]) -> None:
-        """Forget what is cached for all other actions."""
-        for known in (self._readings, self._outages):
-            for seq in known.keys() - actions:
-                known.pop(seq, None)
+        """Keep the cached evidence of these actions, and forget that of all others."""
+        for cache in (self._readings, self._outages):
+            for seq in cache.keys() - actions:
+                cache.pop(seq, None)
 
     def needs_volume(self, service: Service) -> bool:
-        """Whether the service depends on one with a volume. Call this after `gather`, which observes those."""
+        """Whether a dependency of the service has a volume. Call this after `gather`, which observes dependencies."""
         return self._observations.allowances.needs_volume(service)
 
     def gather(self, record: OutboxRecord, service: Service, view: View, at: Micros) -> Evidence:
+        """Gather the evidence for one turn of the action's rollout. `at` is the store's time of that turn."""
         assert record.rollout is not None
         suspects = relapses.suspects(record.rollout, view)
         outage = self._outage(record, service, at, urgent=bool(suspects))
@@ -89,42 +91,50 @@ class RolloutEvidence:
     def _judge(
         self, record: OutboxRecord, service: Service, view: View, at: Micros, outage: str
     ) -> Callable[[Rollout], Rollout]:
-        """Read the signals if they are due, and return the function that applies them to a rollout."""
+        """Read the signals if they are due, and return a function that applies the service's checks to a rollout.
+
+        That function does no I/O, so it can run inside a transaction. It halts the rollout if a check has failed.
+        """
         assert record.rollout is not None
         block = service.watch or WatchBlock()
         if not (record.rollout.release and block.checks):
             return lambda rollout: replace(rollout, checks={})
-        every = int((block.poll_s or self._poll_s) * SECOND)
+        interval = int((block.poll_s or self._poll_s) * SECOND)
         read_at, readings = self._readings.get(record.seq, (0, {}))
-        if at - read_at >= every or read_at < record.rollout.replaced_at:
-            self._readings[record.seq] = _, readings = at, self._read(service, block, at)
+        if at - read_at >= interval or read_at < record.rollout.replaced_at:
+            readings = self._read(service, block, at)
+            self._readings[record.seq] = at, readings
+        samples = {signal: reading for signal, reading in readings.items() if isinstance(reading, Sample)}
         grace = int((GRACE_S if block.grace_s is None else block.grace_s) * SECOND)
-        before = [known.revision.version for known in known_from(record.request.evidence.facts) if known.replicas]
+        ran_before = [known.revision.version for known in known_from(record.request.evidence.facts) if known.replicas]
+        has_old_replicas = any(not replica.current for replica in view.replicas)
         poll = checks.Poll(
             since=record.started_at or 0,
             version="" if record.request.revision is None else record.request.revision.version,
-            stable=before if any(not replica.current for replica in view.replicas) else (),
-            spacing=every // 2,
+            stable=ran_before if has_old_replicas else (),
+            spacing=interval // 2,
         )
 
         def judge(rollout: Rollout) -> Rollout:
-            if not rollout.steps:
-                values = {name: each.value for name, each in readings.items() if isinstance(each, Sample)}
-                return replace(
-                    rollout, checks={each.signal: CheckState(before=values.get(each.signal)) for each in block.checks}
-                )
+            if not rollout.steps:  # nothing has changed yet, so these values are the baseline
+                values = {signal: sample.value for signal, sample in samples.items()}
+                baseline = {check.signal: CheckState(before=values.get(check.signal)) for check in block.checks}
+                return replace(rollout, checks=baseline)
             if not rollout.replaced:
                 return rollout
-            # A sample from just after a replacement may show its disruption. That holds the next replica back.
-            oldest = min((each.observed_at for each in readings.values() if isinstance(each, Sample)), default=0)
-            excused = bool(outage or rollout.replica) or oldest < rollout.replaced_at + grace
+            # A bad value may come from an outage, or from the disruption during and just after a replacement.
+            # An excused value delays the next replica, but does not count as a failed poll.
+            oldest_sample_at = min((sample.observed_at for sample in samples.values()), default=0)
+            excused = bool(outage or rollout.replica) or oldest_sample_at < rollout.replaced_at + grace
             states = checks.polled(rollout.checks, block.checks, readings, replace(poll, excused=excused))
-            rollout, problem = replace(rollout, checks=states), checks.violation(states, block.checks)
-            return halted(rollout, CHECK_FAILED, f"a check failed: {problem}") if problem else rollout
+            checked = replace(rollout, checks=states)
+            problem = checks.violation(states, block.checks)
+            return halted(checked, CHECK_FAILED, f"a check failed: {problem}") if problem else checked
 
         return judge
 
     def _read(self, service: Service, block: WatchBlock, at: Micros) -> Mapping[str, Reading]:
+        """Return the reading of each check's signal, by signal. Return no readings if the provider fails."""
         try:
             found = self._signals([Pair(service=service.name, signal=check.signal) for check in block.checks], at)
         except Exception as error:  # noqa: BLE001 - a provider may be third-party code; no value is no evidence
@@ -133,16 +143,25 @@ class RolloutEvidence:
         return {pair.signal: reading for pair, reading in found.items()}
 
     def _outage(self, record: OutboxRecord, service: Service, at: Micros, *, urgent: bool) -> str:
-        """Describe a dependency that is down, or return "". With `urgent`, a cached answer of "" is not used."""
+        """Describe a dependency that is down, or return "". The answer is cached for `DEPENDENCIES_EVERY`.
+
+        `urgent` means that a new copy is failing. A cached "" is then not trusted, since the release would be blamed.
+        """
         assert record.rollout is not None
         read_at, outage = self._outages.get(record.seq, (0, ""))
-        if service.depends_on and (at - read_at >= DEPENDENCIES_EVERY or (urgent and not outage)):
-            outage = self._among_dependencies(service, record.started_at if record.rollout.release else None, read_at)
+        is_due = at - read_at >= DEPENDENCIES_EVERY or (urgent and not outage)
+        if service.depends_on and is_due:
+            released_at = record.started_at if record.rollout.release else None
+            outage = self._among_dependencies(service, released_at, read_at)
             self._outages[record.seq] = at, outage
         return outage
 
     def _among_dependencies(self, service: Service, released_at: Micros | None, read_at: Micros) -> str:
-        """Observe the dependencies. A restart since the last read counts too, since no plane may have run meanwhile."""
+        """Observe the service's dependencies, and describe one that is down. Return "" if none is.
+
+        `released_at` is when the release began, or None if the rollout is not a release. During a release, a dependency
+        that has restarted since the previous read at `read_at` counts too: no plane may have run to see it down.
+        """
         needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
         seen = self._observations.look(needed).seen
         if outage := outage_among(service, seen, released_at=released_at):
@@ -151,10 +170,19 @@ class RolloutEvidence:
         return "its dependency has restarted" if restarted else ""
 
     def _blames_database(self, service: Service, view: View, suspects: Collection[str]) -> bool:
-        """Whether the output of these replicas shows a database error that may not be the release's own."""
+        """Whether an outage of the database, and not the release, may be why the replicas in `suspects` fail.
+
+        That is so if their output says that the database is unavailable, and no health check shows it to be healthy.
+        """
         needs_volume = view.needs_volume or self.needs_volume(service)
+        # Only a service with data has a start allowance.
         has_data = allowance_s(service.rollout, has_volume=view.has_volume, needs_volume=needs_volume, release=True)
-        if not (has_data and shows_database_outage(self._captures.lines_of(service, frozenset(suspects)))):
+        if not has_data:
+            return False
+        output = self._captures.lines_of(service, frozenset(suspects))
+        if not shows_database_outage(output):
             return False
         dependencies = all_dependencies(service, self._configuration.current().last_good_fleet.services)
-        return not (dependencies and database_is_healthy(dependencies, self._observations.look(dependencies).seen))
+        if not dependencies:  # the database is not declared, so nothing shows its health
+            return True
+        return not database_is_healthy(dependencies, self._observations.look(dependencies).seen)

@@ -69,7 +69,8 @@ class RolloutController:
     """Gives each running rollout its turns: view the replicas, decide, fence a step, perform it and settle it.
 
     The turns run through `runner`. Repairs and rollbacks use `urgent_runner`, if there is one, so that they do not
-    queue behind releases. With `patient`, as for passes by hand, only a pause is left to the next pass.
+    queue behind releases. A rollout that has to wait normally gives up its thread until the next pass. With `patient`,
+    as for passes by hand, it keeps the thread while it is in the middle of a replica, a job or a snapshot.
     """
 
     def __init__(
@@ -104,25 +105,28 @@ class RolloutController:
             final_if_acknowledged=True,
         )
         self._lock = Lock()
-        self._busy: dict[int, bool] = {}  # whether each is urgent
-        self._known: set[int] = set()  # those of the last pass
+        self._busy: dict[int, bool] = {}  # the actions that have or await a thread, and whether each is urgent
+        self._known: set[int] = set()  # the actions of the last pass
         self._closing = False
 
     def serves(self, service: Service) -> bool:
+        """Whether this controller can roll the service out step by step."""
         return service.capabilities.stepped and service.substrate in self._steppers
 
     def executing(self) -> frozenset[int]:
+        """Return the sequence numbers of the actions whose rollouts have a thread, or wait for one."""
         with self._lock:
             return frozenset(self._busy)
 
     def run(self, records: list[OutboxRecord], fence: LeaseFence) -> None:
-        """Give a turn to each of these rollouts, which are all that this plane drives."""
+        """Make one pass: dispatch each rollout. `records` must have all the rollouts that this plane drives."""
         self._known = {record.seq for record in records}
         self._evidence.keep(self._known)
         for record in records:
             self.dispatch(record, fence)
 
     def dispatch(self, record: OutboxRecord, fence: LeaseFence) -> None:
+        """Hand the rollout to a thread that takes its turns, unless it has been handed to one already."""
         seq, urgent = record.seq, is_urgent(record.request)
         with self._lock:
             if seq in self._busy:
@@ -134,28 +138,39 @@ class RolloutController:
     def _has_backlog(self, seq: int) -> bool:
         """Whether other rollouts of the same priority wait for a thread."""
         with self._lock:
-            return list(self._busy.values()).count(self._busy[seq]) > THREADS
+            urgent = self._busy[seq]
+            of_same_priority = list(self._busy.values()).count(urgent)
+            return of_same_priority > THREADS
 
     def wind_down(self, timeout_s: float) -> None:
-        """Begin no further replica, and wait until none is left without a copy. The next plane does the rest."""
-        self._closing, until = True, self._clock.monotonic() + timeout_s
+        """Prepare for the plane's exit: begin no further replica, and leave the rest of each rollout to the next plane.
 
-        def gap(tx: Tx) -> bool:
-            own = (record.rollout for record in tx.outbox.rollouts() if record.seq in self._known | self.executing())
+        Wait up to `timeout_s` while a step is in flight, or a replica is out of service until its rollout goes on.
+        """
+        self._closing = True
+        until = self._clock.monotonic() + timeout_s
+
+        def own_actions() -> set[int]:
+            return self._known | self.executing()
+
+        def has_step_or_gap(tx: Tx) -> bool:
+            own = (record.rollout for record in tx.outbox.rollouts() if record.seq in own_actions())
             return any(rollout and (rollout.step or steps.leaves_gap(rollout)) for rollout in own)
 
-        while self._known | self.executing() and self._clock.monotonic() < until and self._store.read(gap):
+        while own_actions() and self._clock.monotonic() < until and self._store.read(has_step_or_gap):
             self._clock.wait(Event(), POLL_S)
 
     def _drive(self, seq: int, fence: LeaseFence) -> None:
+        """Take one rollout's turns in this thread, until the rollout ends or its wait is left to the next pass."""
         try:
-            stepped_at = self._clock.monotonic() - LINGER_S
+            stepped_at = self._clock.monotonic() - LINGER_S  # so that a wait without a step before it does not linger
             while (rollout := self._turn(seq, fence)) is not None:
                 if rollout.wait is None:
                     stepped_at = self._clock.monotonic()
                     continue
-                soon = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
-                if not (self._patient or soon) or not rollout.is_at_work or self._closing:
+                lingers = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
+                keeps_thread = (self._patient or lingers) and rollout.is_at_work and not self._closing
+                if not keeps_thread:
                     return
                 self._clock.wait(Event(), POLL_S)
         except Fenced as error:
@@ -169,63 +184,83 @@ class RolloutController:
                 del self._busy[seq]
 
     def _turn(self, seq: int, fence: LeaseFence) -> Rollout | None:
-        """Decide once, and make the step if there is one. Returns the new state, or None if the turn is over."""
+        """Take one turn: view the replicas, decide, and perform the step if there is one.
+
+        Return the rollout's new state, or None if the rollout has ended or can do nothing more in this pass.
+        """
         inputs = PolicyInputs(self._configuration)
 
-        def read(tx: Tx) -> tuple[OutboxRecord, Service | None, Micros, str]:
+        def read(tx: Tx) -> tuple[OutboxRecord, Service | None, Micros, bool]:
             record = tx.outbox.get(seq)
             fleet = inputs.open(tx, [record.request.target]).configuration.last_good_fleet
-            invalid = record.request.target in fleet.rejected or fleet.error
-            return record, fleet.services.get(record.request.target), tx.now(), "invalid" if invalid else ""
+            is_invalid = record.request.target in fleet.rejected or bool(fleet.error)
+            return record, fleet.services.get(record.request.target), tx.now(), is_invalid
 
-        record, service, at, invalid = self._store.read(read)
+        record, service, at, entry_is_invalid = self._store.read(read)
         if record.state is not OutboxState.RUNNING or record.rollout is None:
             return None
-        if record.rollout.step is not None:
+        if record.rollout.step is not None:  # an earlier turn has not learnt the outcome of its step
             return self._settle(record, fence, _UNKNOWN) if after_horizon(record, at) else None
-        if service is None and invalid:
-            return self._wait(record, fence, wait_for(WaitReason.HELD, "its entry in the registry is invalid"))
-        if service is None or not self.serves(service) or _moved(record, service):
-            return self._give_up(record, fence, service)
+        if service is None and entry_is_invalid:
+            self._record_wait(record, fence, wait_for(WaitReason.HELD, "its entry in the registry is invalid"))
+            return None
+        if service is None or not self.serves(service) or _selects_other_workload(record, service):
+            self._give_up(record, fence, service)
+            return None
         try:
             view = self._steppers[service.substrate].view(self._call(record, service), record.rollout)
         except StoreUnavailable:
             raise
         except Retryable as error:
-            return self._wait(record, fence, wait_for(WaitReason.UNOBSERVED, str(error)[:300]))
+            self._record_wait(record, fence, wait_for(WaitReason.UNOBSERVED, str(error)[:300]))
+            return None
         evidence = self._evidence.gather(record, service, view, at)
         view = replace(view, needs_volume=view.needs_volume or self._evidence.needs_volume(service))
-        turn = _Turn(record, service, at, view, evidence, inputs)
-        before, after = self._store.read(partial(self._preview, turn))
-        if after is None or after == before:
-            return after
-        sent = self._clock.monotonic()
-        if (moved := self._store.transact("step_fence", partial(self._fence, turn, fence))) is None:
-            return None
-        assert moved.rollout is not None
-        return moved.rollout if moved.idle else self._settle(moved, fence, self._perform(moved, service, sent))
+        return self._act(_Turn(record, service, at, view, evidence, inputs), fence)
 
-    def _preview(self, turn: _Turn, tx: Tx) -> tuple[Rollout | None, Rollout | None]:
-        """Return the stored state and the next one, which are equal for most polls and then need no write."""
+    def _act(self, turn: _Turn, fence: LeaseFence) -> Rollout | None:
+        """Decide on what the turn has gathered, store the decision, and perform its step. Returns as `_turn` does."""
+        decided, is_unchanged = self._store.read(partial(self._preview, turn))
+        if decided is None or is_unchanged:
+            return decided
+        fencing_began = self._clock.monotonic()
+        stored = self._store.transact("step_fence", partial(self._fence, turn, fence))
+        if stored is None:
+            return None
+        assert stored.rollout is not None
+        if stored.idle:  # the decision was to wait
+            return stored.rollout
+        outcome = self._perform(stored, turn.service, fencing_began)
+        return self._settle(stored, fence, outcome)
+
+    def _preview(self, turn: _Turn, tx: Tx) -> tuple[Rollout | None, bool]:
+        """Decide without writing. Return the next state, and whether the rollout only goes on with its stored wait.
+
+        Most turns only go on waiting, and so need no write transaction.
+        """
         record = tx.outbox.get(turn.record.seq)
-        after = self._decide(turn.inputs.open(tx, [turn.service.name]), record, turn)
-        return None if after is not None and after.wait is None else record.rollout, after
+        decided = self._decide(turn.inputs.open(tx, [turn.service.name]), record, turn)
+        is_unchanged = decided is not None and decided.wait is not None and decided == record.rollout
+        return decided, is_unchanged
 
     def _decide(self, context: PolicyContext, record: OutboxRecord, turn: _Turn) -> Rollout | None:
-        """Return the next state with its step fenced, or None if another action has made the view out of date."""
-        tx, name, rollout = context.tx, turn.service.name, record.rollout
-        assert rollout is not None
+        """Return the rollout's next state, with its step marked as fenced if it has one. This stores nothing.
+
+        Return None if the turn's view is out of date: the rollout has moved on, or another action has intervened.
+        """
+        tx, name, stored = context.tx, turn.service.name, record.rollout
+        assert stored is not None
         assert turn.record.rollout is not None
-        if record.state is not OutboxState.RUNNING or rollout.steps != turn.record.rollout.steps:
+        if record.state is not OutboxState.RUNNING or stored.steps != turn.record.rollout.steps:
             return None
-        called, ended = tx.outbox.last_called(name), tx.executions.latest_of_target(name)
-        lands = called is not None and may_still_land(called, tx.now())
-        if tx.outbox.open_of(name) is not None or lands or (ended is not None and ended.at > turn.at):
+        last_called, last_ended = tx.outbox.last_called(name), tx.executions.latest_of_target(name)
+        call_may_take_effect = last_called is not None and may_still_land(last_called, tx.now())
+        ended_since_view = last_ended is not None and last_ended.at > turn.at
+        if tx.outbox.open_of(name) is not None or call_may_take_effect or ended_since_view:
             return None
-        rollout = _excusing_restart(rollout, record, called)
-        judged = turn.evidence.judge(rollout)
+        before_policy = turn.evidence.judge(_excusing_restart(stored, record, last_called))
         others = applications.others(tx, record.request)
-        rollout, held, unapproved = under_policy(context, record, judged, others)
+        rollout, held, unapproved = under_policy(context, record, before_policy, others)
         situation = Situation(
             now=tx.now(),
             block=turn.service.rollout,
@@ -238,24 +273,33 @@ class RolloutController:
         )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
-        stays = rollout.stopped and others.are_one_way  # its new copy, whatever halts it
-        if rollout.halt != judged.halt and turn.service.desired is DesiredState.RUNNING and not stays:
-            waiting, step = steps.next_step(judged, turn.view, situation)
-            is_protected = waiting.replacement is not None and waiting.replacement.protected
-            if is_protected and step is None:  # the halt would stop its new copy, so the halt follows that start
-                return waiting
-        rollout, step = steps.next_step(rollout, turn.view, situation)
-        return rollout if step is None else settling.fenced(rollout, step, tx.now())
+        is_newly_halted = rollout.halt != before_policy.halt
+        halt_keeps_new_copy = rollout.stopped and others.are_one_way
+        if is_newly_halted and turn.service.desired is DesiredState.RUNNING and not halt_keeps_new_copy:
+            # The halt would stop a new copy that may be migrating data, so the halt waits until that start is over.
+            without_halt, step = steps.next_step(before_policy, turn.view, situation)
+            new_copy_is_starting = without_halt.replacement is not None and without_halt.replacement.protected
+            if new_copy_is_starting and step is None:
+                return without_halt
+        decided, step = steps.next_step(rollout, turn.view, situation)
+        return decided if step is None else settling.fenced(decided, step, tx.now())
 
     def _fence(self, turn: _Turn, fence: LeaseFence, tx: Tx) -> OutboxRecord | None:
+        """Decide again under the admission lock, and store the result: a fenced step, a wait or the rollout's end.
+
+        Return the stored record. Return None if the rollout has ended, the lease has expired or the view is out of
+        date.
+        """
         context = turn.inputs.open(tx, [turn.service.name], lock=AdmissionLock.EXCLUSIVE)
         if not outlives_the_calls(tx, fence, [self._plan]):
             return None
         record = tx.outbox.get(turn.record.seq)
-        if (rollout := self._decide(context, record, turn)) is None:
+        rollout = self._decide(context, record, turn)
+        if rollout is None:
             return None
         ends = rollout.step is None and rollout.wait is None
-        if record.request.application and (ends or (record.rollout and record.rollout.stage != rollout.stage)):
+        changes_stage = record.rollout is not None and record.rollout.stage != rollout.stage
+        if record.request.application and (ends or changes_stage):
             tx.after_commit(self._wakes.waker("action_executor"))  # for the turn of the next member
         if rollout.step is not None:
             horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
@@ -271,10 +315,11 @@ class RolloutController:
         deadline = self._clock.monotonic() + STEP_S
         return ActuationCall(key=record.key, request=record.request, service=service, observed=None, deadline=deadline)
 
-    def _perform(self, record: OutboxRecord, service: Service, sent: float) -> Outcome | None:
-        """Perform the fenced step. Return None if it did not begin."""
+    def _perform(self, record: OutboxRecord, service: Service, fencing_began: float) -> Outcome | None:
+        """Perform the fenced step, and return its outcome. Return None if the step did not begin."""
         assert record.rollout is not None
-        if (self._clock.monotonic() - sent) * SECOND >= self._plan.gap_us:
+        missed_start_window = (self._clock.monotonic() - fencing_began) * SECOND >= self._plan.gap_us
+        if missed_start_window:  # a step that began now could take effect after its stored horizon
             return None
         try:
             return self._steppers[service.substrate].perform(self._call(record, service), record.rollout)
@@ -286,20 +331,22 @@ class RolloutController:
             return replace(_UNKNOWN, code="exception", detail=f"{type(error).__name__}: {error}"[:600])
 
     def _settle(self, fenced: OutboxRecord, fence: LeaseFence, outcome: Outcome | None) -> Rollout | None:
-        """Store the outcome of the fenced step. An unknown outcome is left to a later turn, after its horizon."""
+        """Store the outcome of the fenced step, and return the rollout's new state.
+
+        Return None if the step did not begin (`outcome` is None), or was settled elsewhere. Also return None for an
+        unknown outcome while the step may still take effect: a later turn settles that step, after its horizon.
+        """
         assert fenced.rollout is not None
-        number = fenced.rollout.steps
+        step_number = fenced.rollout.steps
 
         def run(tx: Tx) -> Rollout | None:
             tx.leases.check(fence)
             record = tx.outbox.get(fenced.seq)
             rollout = record.rollout
-            if (
-                record.state is not OutboxState.RUNNING
-                or rollout is None
-                or rollout.steps != number
-                or not rollout.step
-            ):
+            if record.state is not OutboxState.RUNNING or rollout is None:
+                return None
+            is_settled_already = rollout.steps != step_number or not rollout.step
+            if is_settled_already:
                 return None
             if outcome is not None and outcome.unknown_outcome and not after_horizon(record, tx.now()):
                 return None
@@ -311,23 +358,23 @@ class RolloutController:
 
         return self._store.transact("step_settle", run)
 
-    def _wait(self, record: OutboxRecord, fence: LeaseFence, wait: Wait) -> Rollout | None:
-        """Record why no decision is possible. A stall or a timed pause stays, since nothing has ended it."""
+    def _record_wait(self, record: OutboxRecord, fence: LeaseFence, wait: Wait) -> None:
+        """Store why this turn cannot decide. A stall or a timed pause is not overwritten: nothing has ended it."""
 
-        def replaces(rollout: Rollout) -> bool:
+        def takes_new_wait(rollout: Rollout) -> bool:
             return rollout.wait != wait and not rollout.needs_person and rollout.until is None
 
         def run(tx: Tx) -> None:
             tx.leases.check(fence)
             stored = tx.outbox.get(record.seq)
-            if stored.state is OutboxState.RUNNING and stored.rollout is not None and replaces(stored.rollout):
+            if stored.state is OutboxState.RUNNING and stored.rollout is not None and takes_new_wait(stored.rollout):
                 tx.outbox.roll(replace(stored, rollout=replace(stored.rollout, wait=wait)))
 
-        if record.rollout is not None and replaces(record.rollout):
+        if record.rollout is not None and takes_new_wait(record.rollout):  # spares the transaction in most turns
             self._store.transact("step_wait", run)
-        return None
 
-    def _give_up(self, record: OutboxRecord, fence: LeaseFence, service: Service | None) -> Rollout | None:
+    def _give_up(self, record: OutboxRecord, fence: LeaseFence, service: Service | None) -> None:
+        """End the rollout as superseded, without a further step, because this plane cannot act on its workload."""
         reason = f"{record.request.target} is no longer declared as it was, or this plane no longer acts on it"
 
         def run(tx: Tx) -> None:
@@ -337,32 +384,47 @@ class RolloutController:
                 end_rollout(tx, stored, halted(stored.rollout, SUPERSEDED, reason), service, self._watch_window_s)
 
         self._store.transact("step_give_up", run)
-        return None
 
 
-def _moved(record: OutboxRecord, service: Service) -> bool:
-    """Whether the service now selects another workload. Its revision is named in the request, so edits do no harm."""
-    before, now = record.request.identity, identity(service)
-    same = all(now.get(name) == before[name] for name in ("endpoint", "selector") if name in before)
+def _selects_other_workload(record: OutboxRecord, service: Service) -> bool:
+    """Whether the service now names another substrate, endpoint or selector than when the action was requested.
+
+    Other edits of the service do no harm, since the request names the revision to run.
+    """
+    requested, declared = record.request.identity, identity(service)
+    same = all(declared.get(name) == requested[name] for name in ("endpoint", "selector") if name in requested)
     return not same or service.substrate != record.request.substrate
 
 
 def _excusing_restart(rollout: Rollout, record: OutboxRecord, last: OutboxRecord | None) -> Rollout:
-    """Give the new replicas time to recover if the service's last action is a person's restart during the rollout."""
-    if last is None or last.seq <= record.seq or last.request.kind != Kind.RESTART or not last.request.is_manual:
+    """Give the new replicas time to recover from a restart that a person has requested during the rollout.
+
+    `record` is the rollout's own action, and `last` is the action that was last called on the service.
+    """
+    if last is None or last.seq <= record.seq:  # no action has followed the rollout's own
+        return rollout
+    if last.request.kind != Kind.RESTART or not last.request.is_manual:
         return rollout
     return replace(rollout, excused_at=max(rollout.excused_at, last.finished_at or 0))
 
 
 def _revert_needs_approval(context: PolicyContext, record: OutboxRecord, rollout: Rollout, evidence: Evidence) -> bool:
-    """Whether only an approved rollback may put the old copy back in the place of a failed new one."""
-    if evidence.database_in_doubt and not rollout.stopped:  # a snapshot would take its data back too
+    """Whether the rollout must leave a failed new copy in place, so that only an approved rollback removes it.
+
+    That is so if the copy's database may be the cause of the failure, unless a snapshot would restore the data too. It
+    is also so if a release has stopped the old copy, and a rule of the policy forbids the rollback.
+    """
+    if evidence.database_in_doubt and not rollout.stopped:
         return True
     return rollout.release and rollout.stopped_old and forbids_rollback(context, record)
 
 
 def _with_stall_notified(tx: Tx, record: OutboxRecord, rollout: Rollout) -> Rollout:
-    """Write a notice if the rollout has just stalled. A stall that a pause has only interrupted gets no second one."""
+    """Write a notice if the rollout has just stalled, and return the rollout with that notice recorded.
+
+    `record` has the rollout's previous state. A stall that returns with the same reason and no step in between, as
+    after a pause, gets no second notice.
+    """
     was_stalled = record.rollout is not None and record.rollout.needs_person
     if rollout.wait is None or not rollout.needs_person or was_stalled:
         return rollout

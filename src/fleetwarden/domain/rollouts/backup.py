@@ -39,20 +39,31 @@ class Backup(Record):
 
 
 def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt | Wait | None:
-    """Return a step, a halt or a wait, or None once the rollout has a fresh backup."""
-    overrun = now - rollout.begun_at.get(Verb.BACK_UP, now) - int(backup.timeout_s * SECOND)
+    """Return what the backup needs next: a step that runs it, a wait for its end, or a halt because it has failed.
+
+    Return None once a backup has succeeded and is still fresh. A backup that is no longer fresh is run again.
+    """
+    elapsed = now - rollout.begun_at.get(Verb.BACK_UP, now)
+    timeout = int(backup.timeout_s * SECOND)
     if backup.state is BackupState.RUNNING:
         late = f"its backup has not ended after {backup.timeout_s:g} s, and may still be running"
-        return Halt(code=BACKUP_FAILED, reason=late) if overrun >= 0 else wait_for(WaitReason.BACKUP)
+        return Halt(code=BACKUP_FAILED, reason=late) if elapsed >= timeout else wait_for(WaitReason.BACKUP)
     if backup.state is BackupState.LOST:
         return Halt(code=BACKUP_LATER, reason="the plane stopped during its backup, whose result is unknown")
     if backup.state is BackupState.ENDED and backup.exit_code != 0:
-        later = backup.exit_code == LATER_EXIT_CODE
-        how = "could not run" if backup.exit_code is None else f"exited with code {backup.exit_code}"
-        reason = "; ".join(filter(None, (f"its backup {how}, so nothing was replaced", backup.detail)))
-        return Halt(code=BACKUP_LATER if later else BACKUP_FAILED, reason=reason)
-    if backup.state is BackupState.ENDED and overrun < FRESH_FOR:
+        return _halt_for_failure(backup)
+    if backup.state is BackupState.ENDED and elapsed < timeout + FRESH_FOR:
         return None
-    if backup.state is not BackupState.CREATED and len(rollout.evidence.get(EXECS, ())) >= RUNS_MAX:
+    needs_new_run = backup.state is not BackupState.CREATED
+    if needs_new_run and len(rollout.evidence.get(EXECS, ())) >= RUNS_MAX:
         return Halt(code=BACKUP_FAILED, reason=f"the result of its backup was lost or out of date {RUNS_MAX} times")
     return Step(verb=Verb.BACK_UP)
+
+
+def _halt_for_failure(backup: Backup) -> Halt:
+    """Return the halt for a backup command that has failed, or whose exit code requests a later attempt."""
+    how = "could not run" if backup.exit_code is None else f"exited with code {backup.exit_code}"
+    reason = f"its backup {how}, so nothing was replaced"
+    if backup.detail:
+        reason += f"; {backup.detail}"
+    return Halt(code=BACKUP_LATER if backup.exit_code == LATER_EXIT_CODE else BACKUP_FAILED, reason=reason)

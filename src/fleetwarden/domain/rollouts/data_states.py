@@ -25,6 +25,7 @@ from fleetwarden.domain.rollouts.views import Copy, Situation, View
 __all__ = ["after_abort", "after_progress", "as_viewed"]
 
 UNWATCHED: Micros = 30 * SECOND  # a gap between two views of a rollout that is this long shows an outage of the plane
+# The states that a deploy's data advances through, in order.
 _OF_DEPLOY = (DataState.UNCHANGED, DataState.COPIED, DataState.CHANGED, DataState.RESUMED, DataState.IN_USE)
 _WITHOUT_WRITES = (DataState.UNCHANGED, DataState.COPIED, DataState.CHANGED)
 
@@ -43,12 +44,15 @@ def as_viewed(rollout: Rollout, view: View, situation: Situation) -> Rollout:
 
 
 def after_progress(rollout: Rollout) -> Rollout:
-    """Apply what the rollout itself has done to the data: its copy, its jobs and its replacements."""
+    """Advance the data state by what the rollout itself has done: its snapshot, its jobs and its replacements."""
     if not rollout.release:
-        has_no_restore = rollout.data in (DataState.IN_USE, DataState.AWAITING_RESTORE)
-        is_back = bool(rollout.stopped) and rollout.replacing and has_no_restore  # another member has the data
-        return with_data(rollout, DataState.RESTORED) if is_back else rollout
-    if rollout.replaced or (rollout.data is DataState.RESUMED and rollout.has_new_copy):
+        # A rollback restores before it replaces. If it replaces without a restore, another member has done the restore.
+        has_no_own_restore = rollout.data in (DataState.IN_USE, DataState.AWAITING_RESTORE)
+        restored_by_other = bool(rollout.stopped) and rollout.replacing and has_no_own_restore
+        return with_data(rollout, DataState.RESTORED) if restored_by_other else rollout
+    # Resumed data is not restored, so whatever a new copy writes to it stays.
+    replaces_on_resumed_data = rollout.data is DataState.RESUMED and rollout.has_new_copy
+    if rollout.replaced or replaces_on_resumed_data:
         return _at_least(rollout, DataState.IN_USE)
     if rollout.jobs or rollout.replacing:
         return _at_least(rollout, DataState.CHANGED)
@@ -58,9 +62,14 @@ def after_progress(rollout: Rollout) -> Rollout:
 
 
 def after_abort(rollout: Rollout) -> Rollout:
-    """Keep the writes of a new copy that runs when a person aborts: nobody has judged that copy."""
-    runs = rollout.has_new_copy and rollout.has_started_new_copy
-    return _at_least(rollout, DataState.IN_USE) if rollout.release and rollout.stopped and runs else rollout
+    """Mark the data as IN_USE if a person aborts a release with a snapshot while a new copy runs.
+
+    Nobody has judged that copy, so it may have served. Restoring the snapshot would lose its writes.
+    """
+    new_copy_runs = rollout.has_new_copy and rollout.has_started_new_copy
+    if rollout.release and rollout.stopped and new_copy_runs:
+        return _at_least(rollout, DataState.IN_USE)
+    return rollout
 
 
 def _at_least(rollout: Rollout, state: DataState) -> Rollout:
@@ -71,24 +80,31 @@ def _at_least(rollout: Rollout, state: DataState) -> Rollout:
 
 
 def _following_restore(rollout: Rollout, others: DataState) -> Rollout:
-    """Commit a rollback to going back for as long as another member's restore has changed their data."""
+    """Keep a rollback in AWAITING_RESTORE for as long as `others`, the other members' data state, is RESTORING.
+
+    The members share their data, so this member then has to go back too. A restore of its own takes precedence.
+    """
     if rollout.data not in (DataState.IN_USE, DataState.AWAITING_RESTORE):
         return rollout
     return with_data(rollout, DataState.AWAITING_RESTORE if others is DataState.RESTORING else DataState.IN_USE)
 
 
 def _after_start_by_hand(rollout: Rollout, data: Data) -> Rollout:
-    """Keep the writes of an old replica that somebody has started after the copy."""
-    is_copied = Task.COPY in rollout.tasks or not data.runs
+    """Mark the data as RESUMED if somebody has started an old replica since the snapshot, which lacks its writes."""
+    is_past_copy = Task.COPY in rollout.tasks or not data.runs  # a member without tasks has no data to copy
     started_by_rollout = Verb.START_ALL in rollout.begun_at
-    if rollout.data not in _WITHOUT_WRITES or not (data.started and is_copied) or started_by_rollout:
+    started_by_hand = data.started and is_past_copy and not started_by_rollout
+    if rollout.data not in _WITHOUT_WRITES or not started_by_hand:
         return rollout
     note = f"{data.started} was started after the copy, so its data is not restored unasked"
     return noted(with_data(rollout, DataState.RESUMED), note)
 
 
 def _after_unproven_run(rollout: Rollout, view: View, now: Micros) -> Rollout:
-    """Keep the writes of a new copy that may have served, although it was never seen ready."""
+    """Advance the data state if a new copy may have served without being seen ready, so that no halt loses its writes.
+
+    Otherwise record the time of this view, from which a later turn can tell how long no plane has watched the copy.
+    """
     is_reverting = rollout.replacement is not None and not rollout.has_new_copy
     if rollout.data not in _WITHOUT_WRITES or is_reverting:
         return rollout
@@ -101,10 +117,14 @@ def _after_unproven_run(rollout: Rollout, view: View, now: Micros) -> Rollout:
 
 
 def _may_have_served(copy: Copy, view: View, unwatched: Micros) -> bool:
-    """Whether a copy that was never seen ready has had the time to take requests."""
+    """Whether a new copy that was never seen ready has had the time to take requests.
+
+    `unwatched` is the time since the rollout last viewed its replicas.
+    """
     if copy.unreachable and copy.ran_s > view.stable_s:
-        return True
+        return True  # it runs, and no health check can tell whether it serves
     if not copy.unreachable and copy.ran_s > max(view.ready_within_s, OUTAGE_MIN / SECOND):
         return True  # only its health check may be broken
-    has_ended = copy.crashes > 0 or (not copy.never_ready and copy.ran_s > view.stable_s)
-    return has_ended and unwatched > UNWATCHED
+    # While no plane was watching, the copy may have become ready and then failed.
+    may_have_been_ready = copy.crashes > 0 or (not copy.never_ready and copy.ran_s > view.stable_s)
+    return may_have_been_ready and unwatched > UNWATCHED

@@ -41,17 +41,20 @@ class Decision(Record):
 
 
 def step_by(rollout: Rollout, verb: Verb, job: str = "") -> Decision:
-    """Decide on a step."""
+    """Return the decision that the rollout takes this step. `job` names the step's job or task, if it has one."""
     return Decision(rollout=rollout, step=Step(verb=verb, job=job))
 
 
 def wait_by(rollout: Rollout, reason: WaitReason, *detail: str) -> Decision:
-    """Decide to wait."""
+    """Return the decision that the rollout waits. `detail` fills the placeholders in the reason's text."""
     return Decision(rollout=rollout, wait=wait_for(reason, *detail))
 
 
 def timed(rollout: Rollout, reason: WaitReason, now: Micros) -> tuple[Rollout, Micros]:
-    """Start the clock of a wait that has a time limit, unless it runs. Also return how long the wait has lasted."""
+    """Return the rollout with the start of this wait recorded, and how long the wait has lasted.
+
+    The first call for a reason records `now` as the start. Later calls keep that time.
+    """
     since = rollout.waiting_since.get(reason, now)
     return replace(rollout, waiting_since={**rollout.waiting_since, reason: since}), now - since
 
@@ -62,15 +65,19 @@ def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
 
 
 def noted(rollout: Rollout, text: str) -> Rollout:
-    """Add each line of the text as a note, unless the rollout already has it."""
+    """Add each line of the text as a note for a person, and keep the latest `NOTES_MAX` notes.
+
+    Nothing is added twice, and neither is a text that the rollout already has as the reason of its halt.
+    """
     if rollout.halt is not None and rollout.halt.reason == text:
         return rollout
     lines = (line[:600] for line in text.split("\n") if line)
-    return replace(rollout, notes=tuple(dict.fromkeys((*rollout.notes, *lines)))[-NOTES_MAX:])
+    distinct = tuple(dict.fromkeys((*rollout.notes, *lines)))
+    return replace(rollout, notes=distinct[-NOTES_MAX:])
 
 
 def with_data(rollout: Rollout, state: DataState) -> Rollout:
-    """Move the data to this state. Raises IllegalMove."""
+    """Set the rollout's data state. Raises IllegalMove if `lifecycles.DATA` does not allow that transition."""
     return replace(rollout, data=DATA.reach(rollout.data, state))
 
 
@@ -96,7 +103,7 @@ def reverting(rollout: Rollout) -> Rollout:
 
 
 def with_old_copy(rollout: Rollout, state: OldCopy) -> Rollout:
-    """Record how far the old copy may be out of service."""
+    """Record the state of the old copy in the replacement in progress: serving, drained or stopped."""
     return with_replacement(rollout, old=OLD_COPY.reach(replacement_of(rollout).old, state))
 
 

@@ -42,13 +42,20 @@ class Job(Record):
 
 
 def open_job(rollout: Rollout, jobs: Sequence[Job]) -> Job | None:
-    """Return the job that this rollout has begun, and has yet to judge or to clean up."""
-    begun = (each for each in jobs if not each.tidy or rollout.jobs.get(each.name) is JobProgress.STARTED)
-    return next((each for each in begun if each.name not in rollout.untidy), None)
+    """Return the first job that this rollout has begun, and has yet to judge or to clean up. Otherwise None."""
+    for job in jobs:
+        awaits_result = rollout.jobs.get(job.name) is JobProgress.STARTED
+        cleanup_has_failed = job.name in rollout.untidy  # the rollout tries that again at its end
+        if (awaits_result or not job.tidy) and not cleanup_has_failed:
+            return job
+    return None
 
 
 def next_of_job(rollout: Rollout, job: Job, now: Micros, overdue_s: float) -> Decision:
-    """Create the job, start it, wait for it, or judge it and clean up."""
+    """Take the job one step further: create it, start it, wait for it, or record its result and clean up.
+
+    A job that cannot be created halts the rollout. A job that runs for longer than `overdue_s` needs a person.
+    """
     progress = rollout.jobs.get(job.name)
     if job.state in (JobState.RUNNING, JobState.BUSY):
         if now - rollout.begun_at.get(Verb.START_JOB, now) > overdue_s * SECOND:
@@ -56,23 +63,26 @@ def next_of_job(rollout: Rollout, job: Job, now: Micros, overdue_s: float) -> De
         return wait_by(rollout, WaitReason.JOB, job.name)
     if progress in (JobProgress.DONE, JobProgress.FAILED):
         return step_by(rollout, Verb.END_JOB, job.name)
+    # A container that is still CREATED shows that the start had no effect. Otherwise a started job has vanished.
     is_lost = progress is JobProgress.STARTED and job.state is not JobState.CREATED
     if job.state is JobState.ENDED or is_lost:  # also if another tool has started the job
         return step_by(_judged(rollout, job), Verb.END_JOB, job.name)
     if job.state is JobState.UNAVAILABLE or rollout.halt is not None:
-        others = {name: state for name, state in rollout.jobs.items() if name != job.name}  # this one has not run
+        # The job will not run, so it is taken off the record. A rollout that has halted already keeps its reason.
+        others = {name: state for name, state in rollout.jobs.items() if name != job.name}
         reason = f"its job {job.name} cannot be created; {job.failure}"
         return step_by(halted(replace(rollout, jobs=others), JOB_UNAVAILABLE, reason), Verb.END_JOB, job.name)
     if job.state is JobState.ABSENT:
         return step_by(rollout, Verb.CREATE_JOB, job.name)
-    jobs, begun_at = {**rollout.jobs, job.name: JobProgress.STARTED}, {**rollout.begun_at, Verb.START_JOB: now}
+    jobs = {**rollout.jobs, job.name: JobProgress.STARTED}
+    begun_at = {**rollout.begun_at, Verb.START_JOB: now}
     return step_by(replace(rollout, jobs=jobs, begun_at=begun_at), Verb.START_JOB, job.name)
 
 
 def _judged(rollout: Rollout, job: Job) -> Rollout:
-    """Record a job's result, which is stored before the cleanup removes the evidence.
+    """Record a job's result, before the cleanup removes the container that shows it. A failed job halts the rollout.
 
-    A failed job counts against its release, so it replaces any earlier cause of a halt.
+    The failure counts against the release, so it replaces any earlier cause of a halt.
     """
     failure = job.failure if job.state is JobState.ENDED else "was removed, so its result is unknown"
     if not failure:

@@ -18,7 +18,8 @@ from fleetwarden.domain.rollouts.versions import SUPERSEDED
 
 __all__ = ["Others", "Progress", "others_of"]
 
-_TASKS = {
+# What a member does in each stage, to complete the text "waiting for MEMBER to ...".
+_ACTIVITIES = {
     Stage.PULL: "pull its image",
     Stage.BACKUP: "back up",
     Stage.CHECK: "check its data",
@@ -35,13 +36,14 @@ _ONE_WAY = (_D.IN_USE, _D.RESTORING)
 
 
 class Progress(Record):
-    """One member's part of a release."""
+    """How far one member of an application has got with its part of the application's update or rollback."""
 
     release: Release | None = None  # None until the member has begun
     rollout: Rollout | None = None  # None if its platform replaces the replicas
 
     @property
     def stage(self) -> Stage:
+        """The member's stage: PULL until it has begun, and always REPLACE if its platform replaces the replicas."""
         if self.release is None:
             return Stage.PULL
         return Stage.REPLACE if self.rollout is None else self.rollout.stage
@@ -52,11 +54,16 @@ class Progress(Record):
 
     @property
     def replaces_no_more(self) -> bool:
+        """Whether the member will replace no further replica: it has ended, or is starting its old replicas again."""
         return self.release is not None and (not self.is_rolling or self.stage is Stage.RESUME)
 
     @property
     def shared_data(self) -> DataState:
-        """What this member has done to the application's data, as far as that binds the other members."""
+        """The member's data state, reduced to the states in `_SHARED`, which the other members have to follow.
+
+        A rollback reports RESTORING from the start of its restore on, and UNCHANGED before. A deploy reports how far it
+        has changed the data, and taking a snapshot is no change.
+        """
         rollout = self.rollout
         if rollout is None:
             return _D.UNCHANGED
@@ -69,21 +76,27 @@ class Progress(Record):
         return _D.RESUMED if rollout.data is _D.RESUMED else _D.CHANGED
 
     def _has_lost_its_restore(self, rollout: Rollout) -> bool:
-        """Whether its deploy has ended on changed data because its replicas were removed, and no action took over."""
+        """Whether the member's deploy has changed its data, and has ended without restoring the snapshot.
+
+        That happens if its replicas are removed while they are stopped. A superseded deploy does not count, since
+        another action has taken over.
+        """
         has_ended = not self.is_rolling and rollout.halt is not None and rollout.halt.code != SUPERSEDED
         has_changed_own_data = rollout.data is _D.CHANGED and bool(rollout.paths) and rollout.replacing
         return has_ended and has_changed_own_data and bool(rollout.stopped)
 
     @property
     def is_complete(self) -> bool:
-        """Whether its action has ended with every replica on the new version, or on its way there."""
+        """Whether the member's action has ended well: its rollout did not halt, or its platform took the version."""
         if self.release is None or self.is_rolling:
             return False
-        return self.release.phase is not Phase.CANCELLED if self.rollout is None else self.rollout.halt is None
+        if self.rollout is None:
+            return self.release.phase is not Phase.CANCELLED
+        return self.rollout.halt is None
 
     @property
     def has_passed(self) -> bool:
-        """Whether a new replica has been ready."""
+        """Whether the member's action is complete, or at least one of its new copies has been ready."""
         return self.is_complete or (self.rollout is not None and any(self.rollout.replaced.values()))
 
     @property
@@ -92,31 +105,38 @@ class Progress(Record):
 
     @property
     def has_ended_early(self) -> bool:
+        """Whether the member's action has ended without being complete."""
         return self.release is not None and not self.is_rolling and not self.is_complete
 
     @property
     def is_stranded(self) -> bool:
-        """Whether its rollout has halted on new replicas, of which none has been ready."""
+        """Whether the member's rollout has halted after replacing replicas, and none of the new copies was ready."""
         return self.rollout is not None and self.has_halted and bool(self.rollout.replaced) and not self.has_passed
 
     @property
     def has_failed(self) -> bool:
+        """Whether the member's release has failed, and has not recovered and been kept since."""
         return self.release is not None and self.release.failure is not None and self.release.phase is not Phase.KEPT
 
 
 class Others(Record):
-    """The other members of an application, as one member sees them. Each text is a member's name, or ""."""
+    """What one member's rollout has to know about the other members of its application.
 
-    holds: Mapping[Stage, Wait] = {}  # why this member may not begin a stage yet
-    jobs: tuple[str, ...] = ()  # those that the others have run
-    data: DataState = DataState.UNCHANGED  # the furthest `Progress.shared_data` among them
-    stopped: bool = False  # another member has stopped for a snapshot
-    unproven: str = ""  # after a job, its health check has yet to pass, and stands in for this member's
-    failed: str = ""
-    recalled: str = ""  # a rollback has taken it back before its verdict
-    cancelled: str = ""  # its rollout has ended early, or is about to
-    stranded: str = ""  # see `Progress.is_stranded`
-    absent: str = ""  # it should have begun
+    The defaults describe a service that is updated alone.
+    """
+
+    holds: Mapping[Stage, Wait] = {}  # the stages that this member may not begin yet, each with whom it waits for
+    jobs: tuple[str, ...] = ()  # the names of the jobs that other members have run successfully
+    data: DataState = DataState.UNCHANGED  # the furthest `Progress.shared_data` of any other member
+    stopped: bool = False  # another member has stopped its replicas for a snapshot
+
+    # Each of these fields names the first other member that fits its comment, or is "" if none does.
+    unproven: str = ""  # has no ready new copy yet, and this member relies on its health check after a job
+    failed: str = ""  # its release has failed
+    recalled: str = ""  # a rollback has taken its release back before the verdict
+    cancelled: str = ""  # its rollout has ended early, or has halted in an application that stops for a snapshot
+    stranded: str = ""  # its rollout has halted after replacing replicas, and none of the new copies was ready
+    absent: str = ""  # its rollout has not begun
 
     @property
     def have_begun(self) -> bool:
@@ -125,13 +145,17 @@ class Others(Record):
 
     @property
     def are_one_way(self) -> bool:
-        """Whether another member has given the data to the revision that they all move to."""
+        """Whether the shared data now fits only the revision that the members move to.
+
+        That is so once another member's new replica may have served, or another member's rollback has begun to restore.
+        """
         return self.data in _ONE_WAY
 
 
 def others_of(application: Application, name: str, progress: Mapping[str, Progress]) -> Others:
-    """Sum up the other members for the member of this name."""
-    own, mine = application.member(name), progress[name].rollout
+    """Return what the member `name` has to know about the other members. `progress` has every member, by name."""
+    own = application.member(name)
+    own_rollout = progress[name].rollout
     assert own is not None
     others = {each: progress[each.name] for each in application.members if each is not own}
     rollouts = [each.rollout for each in others.values() if each.rollout is not None]
@@ -140,17 +164,18 @@ def others_of(application: Application, name: str, progress: Mapping[str, Progre
     stopped = any(each.stopped_at for each in rollouts)
     # After a job, a member without a health check is replaced beside the members whose checks stand in for it,
     # since its old code may fail on the new schema. If all are stopped, it simply follows them.
-    has_migrated = bool(jobs) or (mine is not None and bool(mine.jobs))
+    has_migrated = bool(jobs) or (own_rollout is not None and bool(own_rollout.jobs))
     beside = own.behind if has_migrated and not application.stops_for_s else ()
     turns = _Turns(
         others=others,
         earlier=application.members[: application.members.index(own)],
         first=own.after if beside else (*own.after, *own.behind),
-        one_way=stopped and (data in _ONE_WAY or (mine is not None and mine.is_one_way)),
+        one_way=stopped and (data in _ONE_WAY or (own_rollout is not None and own_rollout.is_one_way)),
     )
 
-    def first(has: Callable[[Member, Progress], object]) -> str:
-        return next((member.name for member, its in others.items() if has(member, its)), "")
+    def first(fits: Callable[[Member, Progress], object]) -> str:
+        """Return the name of the first other member that fits the condition, or ""."""
+        return next((member.name for member, its in others.items() if fits(member, its)), "")
 
     halting = first(lambda _, its: its.has_halted) if application.stops_for_s else ""
     return Others(
@@ -179,26 +204,29 @@ class _Turns(Record):
         """Return the wait for the first member that keeps this member from beginning the stage, if any."""
         for member, its in self.others.items():
             if self._is_behind(member, its, stage):
-                return wait_for(WaitReason.MEMBER, member.name, _TASKS[its.stage])
+                return wait_for(WaitReason.MEMBER, member.name, _ACTIVITIES[its.stage])
         if stage is not Stage.REPLACE:
             return None
         for member, its in self.others.items():
-            never_will_be = self.one_way and its.replaces_no_more
-            if member.name in self.first and not (_is_ready(member, its) or never_will_be):
+            # A one-way member has to replace its replicas, so it does not wait for a member that has given up.
+            waiting_is_futile = self.one_way and its.replaces_no_more
+            if member.name in self.first and not (_is_ready(member, its) or waiting_is_futile):
                 return wait_for(WaitReason.MEMBER, member.name, "be updated first")
         return None
 
     def _is_behind(self, member: Member, its: Progress, stage: Stage) -> bool:
         """Whether the other member has yet to reach this stage, or takes its turn in the stage first."""
+        # A member that has not begun is waited for too, except in the stages that undo a deploy.
         is_expected = its.is_rolling or (its.release is None and stage < Stage.UNDO)
         if not (member.stepped and is_expected):
             return False
         if stage > Stage.REPLACE and its.rollout is not None and not its.rollout.stopped:
-            return False  # it has nothing to undo
+            return False  # the other member has not stopped for the snapshot, so it has nothing to undo
         restores = its.rollout is not None and its.rollout.data in (_D.AWAITING_RESTORE, _D.RESTORING)
         if stage is Stage.RESUME and self.one_way and not restores:
-            return False  # it goes on with its new replicas, and leaves the data as it is
-        return its.stage < stage or (its.stage == stage and stage in _IN_TURN and member in self.earlier)
+            return False  # the other member goes on with its new replicas, and leaves the data as it is
+        has_earlier_turn = its.stage == stage and stage in _IN_TURN and member in self.earlier
+        return its.stage < stage or has_earlier_turn
 
 
 def _is_ready(member: Member, progress: Progress) -> bool:
@@ -208,5 +236,9 @@ def _is_ready(member: Member, progress: Progress) -> bool:
     """
     release, rollout = progress.release, progress.rollout
     if rollout is not None and rollout.stalled_by and rollout.halt is None and progress.has_passed:
-        return bool(rollout.stopped) or rollout.updated == rollout.total  # nobody stays down for its cleanup
-    return progress.is_complete and release is not None and (member.stepped or release.ready_at is not None)
+        # A new copy serves, but a later step keeps failing. That step delays no other member if the application is
+        # stopped for a snapshot, or if only the cleanup is left.
+        return bool(rollout.stopped) or rollout.updated == rollout.total
+    if not progress.is_complete or release is None:
+        return False
+    return member.stepped or release.ready_at is not None

@@ -47,6 +47,11 @@ class Turn(Record):
         return start_allowance_s(self.view, self.situation, release=self.rollout.release)
 
     @property
+    def has_data(self) -> bool:
+        """Whether the service has data that the new copy may migrate. Only then does it have a start allowance."""
+        return bool(self.allowance_s)
+
+    @property
     def has_started(self) -> bool:
         """Whether the substrate shows that the new copy has been started."""
         return self.replica.new is not None and self.replica.new.life is not Life.PENDING
@@ -63,7 +68,8 @@ class Turn(Record):
     def awaits_readiness(self) -> bool:
         """Whether the rollout still waits for the new copy to become ready.
 
-        A restart does not wait if it has no working replica left to protect. Its watch judges the new copy.
+        A stop-first restart waits only to protect the ready replicas that it has yet to restart. If there is none, it
+        goes on at once, and the watch after the restart judges the new copy.
         """
         if self.is_ready:
             return False
@@ -74,7 +80,10 @@ class Turn(Record):
 
     @property
     def is_overdue(self) -> bool:
-        """Whether the new copy is late, and only a person may give it up."""
+        """Whether the new copy is late, but the rollout may not fail it, so that a person has to decide.
+
+        That is so if no health check reaches the copy, or if a release's copy may still be migrating the data.
+        """
         new = self.replica.new
         if new is None or not self.awaits_readiness:
             return False
@@ -84,12 +93,12 @@ class Turn(Record):
 
     @property
     def may_be_migrating(self) -> bool:
-        """Whether the new copy has data, runs, and has never been ready."""
-        return self.replica.new is not None and self.replica.new.never_ready and bool(self.allowance_s)
+        """Whether the service has data, and the new copy runs but has never been ready."""
+        return self.replica.new is not None and self.replica.new.never_ready and self.has_data
 
     @property
     def replaces_data_owner(self) -> bool:
-        """Whether a new revision takes the place of the old copy, instead of running as an extra copy beside it."""
+        """Whether this is a stop-first release, in which the new revision takes the data over from the old copy."""
         return self.rollout.release and not self.rollout.start_first
 
     @property
@@ -99,49 +108,60 @@ class Turn(Record):
 
     @property
     def is_irreversible(self) -> bool:
-        """Whether a started new copy stays even if it fails, so that only an approved rollback removes it."""
+        """Whether a started new copy stays even if it fails, so that only an approved rollback removes it.
+
+        That is so in a one-way rollout. It is also so in a stop-first release if the service is declared irreversible,
+        or has data and may not be reverted without approval.
+        """
         if self.rollout.is_one_way:
             return True
-        needs_approval = self.situation.revert_needs_approval and bool(self.allowance_s)
+        needs_approval = self.situation.revert_needs_approval and self.has_data
         return self.replaces_data_owner and (self.situation.block.reversible is False or needs_approval)
 
     def elapsed(self, step: str, seconds: float) -> bool:
-        """Whether this many seconds have passed since the step of this name. A step that is not done counts as now."""
+        """Whether this many seconds have passed since the named step was done. For a step not yet done, 0 s have."""
         now = self.situation.now
         return now - replacement_of(self.rollout).done_at.get(step, now) >= seconds * SECOND
 
 
 def with_crashes_counted(turn: Turn) -> Turn:
-    """Show a new copy that has crashed too often as unhealthy, whatever its present run looks like.
+    """Return the turn with its new copy marked unhealthy if it has crashed too often, even if it runs at the moment.
 
-    A copy with data and a health check gets a few crashes, and any number while a dependency is down.
+    One crash is too many, unless the copy has data and a health check. Then `CRASHES_TOLERATED` crashes are allowed,
+    and any number during the outage of a dependency and shortly after it.
     """
     rollout, new, now = turn.rollout, turn.replica.new, turn.situation.now
     if new is None or not new.crashes:
         return turn
-    is_spared = bool(turn.allowance_s) and new.checked
-    if is_spared and turn.situation.outage:
+    tolerates_crashes = turn.has_data and new.checked
+    if tolerates_crashes and turn.situation.outage:
         rollout = replace(rollout, excused_at=now)
-    if is_spared and now < rollout.excused_at + 2 * RECOVERY:  # twice, for the platform's restart backoff
-        new = replace(new, never_ready=new.life is not Life.READY)
-    elif not is_spared or new.crashes > CRASHES_TOLERATED:
+    is_excused = now < rollout.excused_at + 2 * RECOVERY  # twice, for the platform's restart backoff
+    if tolerates_crashes and is_excused:
+        new = replace(new, never_ready=new.life is not Life.READY)  # it counts as starting until it is ready
+    elif not tolerates_crashes or new.crashes > CRASHES_TOLERATED:
         new = replace(new, life=Life.UNHEALTHY, detail="crashed", never_ready=False, unreachable=False)
     return replace(turn, rollout=rollout, replica=replace(turn.replica, new=new))
 
 
 def judged(turn: Turn) -> Rollout:
-    """Return the rollout with the verdict on its new copy: still starting, reverted for a retry, or halted."""
+    """Judge a started new copy, and return the rollout.
+
+    If the copy has failed, the rollout is halted, or reverts the replica for a retry. If the copy is ready or still
+    starting, the rollout goes on.
+    """
     new = turn.replica.new
     rollout = turn.rollout
     if new is None or not turn.has_started:
         return rollout
-    done_at = {Verb.START: turn.situation.now, **replacement_of(rollout).done_at}  # its START may be unsettled
+    # If the outcome of the START step was lost, no time is recorded for it, and the start counts from now.
+    done_at = {Verb.START: turn.situation.now, **replacement_of(rollout).done_at}
     turn = replace(turn, rollout=with_replacement(rollout, done_at=done_at))
     if not turn.awaits_readiness or not turn.rollout.has_new_copy:
         return turn.rollout
-    if new.unreachable:  # no evidence, no verdict
-        is_protected = not turn.elapsed(Verb.START, turn.allowance_s)
-        return with_replacement(turn.rollout, unreachable=True, protected=is_protected)
+    if new.unreachable:  # without a result of its health check, the copy neither passes nor fails
+        is_within_allowance = not turn.elapsed(Verb.START, turn.allowance_s)
+        return with_replacement(turn.rollout, unreachable=True, protected=is_within_allowance)
     if replacement_of(turn.rollout).unreachable:  # its health check reaches it again, so its time begins again
         done_at = {**done_at, Verb.START: turn.situation.now}
         turn = replace(turn, rollout=with_replacement(turn.rollout, unreachable=False, done_at=done_at))
@@ -149,9 +169,10 @@ def judged(turn: Turn) -> Rollout:
 
 
 def _judged_by_health(turn: Turn, new: Copy) -> Rollout:
+    """Fail a new copy that is unhealthy, has exited, or is not ready in time, unless it may be migrating data."""
     if turn.may_be_migrating and not turn.elapsed(Verb.START, turn.start_limit_s):
         return with_replacement(turn.rollout, protected=True)
-    if turn.is_overdue:
+    if turn.is_overdue:  # a person decides
         return turn.rollout
     if new.life not in (Life.STARTING, Life.READY):
         return _failed(turn, new.detail or new.life.value)
@@ -174,9 +195,10 @@ def _failed(turn: Turn, cause: str) -> Rollout:
 
 
 def _may_retry(turn: Turn) -> bool:
-    """Whether the outage can be expected to pass, and the old copy can run until then."""
+    """Whether a release may revert a new copy that has failed in an outage, and try that replica again later."""
     rollout = turn.rollout
-    if not (rollout.ready_before or turn.situation.outage):  # the release may be meant to end this outage
+    # If the service was down already while its dependencies are up, waiting will not help: the release may be the fix.
+    if not (rollout.ready_before or turn.situation.outage):
         return False
     can_revert = turn.replica.old is not None and not turn.is_irreversible
     return rollout.release and can_revert and rollout.retries < RETRIES_MAX

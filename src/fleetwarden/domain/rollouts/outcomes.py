@@ -13,9 +13,13 @@ NAMED_MAX = 6
 
 
 def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Outcome:
-    """Return the outcome of a finished rollout. The code `partial` means that it halted after replacing a replica."""
+    """Return the outcome of a finished rollout, with the substrate's `caveat` at the end of its detail.
+
+    The code `partial` means that the rollout halted after replacing a replica.
+    """
     clauses = [*_replicas(rollout), *filter(None, (*rollout.log, *rollout.notes, caveat))]
-    if (halt := rollout.halt) is None:
+    halt = rollout.halt
+    if halt is None:
         return Outcome(ok=True, detail="; ".join([_result(request, rollout), *clauses]), evidence=rollout.evidence)
     return Outcome(
         ok=False,
@@ -37,6 +41,7 @@ def _result(request: ActionRequest, rollout: Rollout) -> str:
 
 def _replicas(rollout: Rollout) -> list[str]:
     """Say which replicas were replaced, and which a halt has left with a new copy that was not ready."""
+    # `replaced` has no identity for a new copy that was never seen ready.
     unready = [name for name, identity in rollout.replaced.items() if rollout.halt is not None and not identity]
     ready = [name for name in rollout.replaced if name not in unready]
     groups = {"replaced": ready, "ended the old copy of": unready}
@@ -44,5 +49,6 @@ def _replicas(rollout: Rollout) -> list[str]:
 
 
 def _listed(replicas: list[str]) -> str:
+    """Name up to `NAMED_MAX` replicas, and count the rest."""
     more = f" and {len(replicas) - NAMED_MAX} more" if len(replicas) > NAMED_MAX else ""
     return ", ".join(map(show_replica, replicas[:NAMED_MAX])) + more

@@ -19,7 +19,10 @@ RETRY_AFTER: Micros = 300 * SECOND
 
 
 def hold(rollout: Rollout, situation: Situation) -> Wait | None:
-    """Return the wait for a freeze or an operator's pause. A pause never keeps an application stopped."""
+    """Return the wait if the rollout is blocked, as by a freeze, or an operator has paused it. Otherwise None.
+
+    A pause is ignored once the application has stopped for a snapshot, since it would prolong the downtime.
+    """
     if situation.held:
         return wait_for(WaitReason.HELD_AFTER_JOB if rollout.jobs else WaitReason.HELD, situation.held)
     if rollout.paused_by and not (rollout.stopped or situation.others.stopped):
@@ -28,22 +31,34 @@ def hold(rollout: Rollout, situation: Situation) -> Wait | None:
 
 
 def for_recovering_copy(rollout: Rollout, view: View, situation: Situation) -> Decision | None:
-    """Give an old copy that has crashed since the release began the time to recover its data, if nothing is changed."""
+    """Make a release wait for an old copy that was ready, has restarted since, and may be recovering its data.
+
+    Return None if there is no such copy, or its start allowance is over. Nor does a release wait once it has begun a
+    job or stopped for a snapshot, or once another member has begun.
+    """
     if not rollout.release or rollout.stopped or rollout.jobs or situation.others.have_begun:
         return None
     starting = (each.id for each in view.replicas if each.old is not None and each.old.never_ready)
-    name = next((each for each in starting if each in rollout.ready_before), None)
-    if name is None:
+    recovering = next((each for each in starting if each in rollout.ready_before), None)
+    if recovering is None:
         return None
     rollout, waited = timed(rollout, WaitReason.OLD_COPY_RECOVERS, situation.now)
     limit_s = allowance_s(situation.block, has_volume=view.has_volume, needs_volume=False, release=False)
-    return wait_by(rollout, WaitReason.OLD_COPY_RECOVERS, show_replica(name)) if waited < limit_s * SECOND else None
+    if waited >= limit_s * SECOND:
+        return None
+    return wait_by(rollout, WaitReason.OLD_COPY_RECOVERS, show_replica(recovering))
 
 
 def before_next_replica(rollout: Rollout, relapse: Wait | None, view: View, situation: Situation) -> Decision | None:
-    """Return the wait for more evidence about the new replicas, or None if the next replica may begin."""
-    if rollout.retries and (outage := shared_outage(rollout, view, situation)):
-        return _for_end_of_outage(rollout, outage, view, situation)
+    """Return the decision to wait before the next replica, or None if that replica may begin.
+
+    The rollout waits for the end of an outage, for `relapse` (a replaced replica that fails again), for a failing check
+    or probe, and at a configured step.
+    """
+    if rollout.retries:  # a replacement was reverted because of an outage
+        outage = shared_outage(rollout, view, situation)
+        if outage:
+            return _for_end_of_outage(rollout, outage, view, situation)
     if relapse is not None:
         return Decision(rollout=rollout, wait=relapse)
     if not _waiting_protects_replicas(rollout, view):
@@ -54,21 +69,23 @@ def before_next_replica(rollout: Rollout, relapse: Wait | None, view: View, situ
 
 
 def _for_end_of_outage(rollout: Rollout, outage: str, view: View, situation: Situation) -> Decision | None:
-    """Wait before retrying a replacement that an outage has spoilt.
+    """Wait before retrying a replacement that was reverted because of an outage. Return None to retry it now.
 
-    The wait has a limit if the service has data: stable replicas never recover if the reverted copy has migrated it.
+    A service with data retries after `RETRY_AFTER` even if its stable replicas still fail: if the reverted copy has
+    migrated the data, they will never recover.
     """
-    if situation.outage:  # the limit counts from the dependency's return
+    if situation.outage:  # a dependency is down: reset the wait's clock, so that the limit counts from its return
         others = {reason: at for reason, at in rollout.waiting_since.items() if reason is not WaitReason.OUTAGE}
         return wait_by(replace(rollout, waiting_since=others), WaitReason.OUTAGE, outage)
     rollout, waited = timed(rollout, WaitReason.OUTAGE, situation.now)
-    if waited >= RETRY_AFTER and start_allowance_s(view, situation, release=True):
+    has_data = bool(start_allowance_s(view, situation, release=True))
+    if waited >= RETRY_AFTER and has_data:
         return None
     return wait_by(rollout, WaitReason.OUTAGE, outage)
 
 
 def _waiting_protects_replicas(rollout: Rollout, view: View) -> bool:
-    """Whether a pause spares replicas that work. Otherwise a pause would only prolong an outage."""
+    """Whether a pause before the next replica keeps working replicas in service, instead of prolonging an outage."""
     pending = pending_replicas(rollout, view)
     goes_back = rollout.kind == Kind.ROLLBACK or rollout.returns
     if goes_back or rollout.stopped or any(each.leftover for each in pending):
@@ -93,7 +110,11 @@ def _doubt(rollout: Rollout, view: View) -> Wait | None:
 
 
 def _at_step(rollout: Rollout, situation: Situation) -> Decision | None:
-    """Pause at one of the configured steps, and then until every check has had a good value."""
+    """Wait if the rollout has reached a point at which it is configured to pause. Otherwise return None.
+
+    The pause lasts `pause_s`. If the service declares `steps`, it then lasts until every check has had a good value
+    since the last replacement.
+    """
     if not _has_reached_step(rollout, situation):
         return None
     until = rollout.replaced_at + int(situation.block.pause_s * SECOND)
@@ -110,7 +131,10 @@ def _at_step(rollout: Rollout, situation: Situation) -> Decision | None:
 
 
 def _has_reached_step(rollout: Rollout, situation: Situation) -> bool:
-    """Whether the last replacement has reached a count at which the rollout pauses, and nobody has promoted it."""
+    """Whether the rollout has updated enough replicas for a pause, and has not gone or been promoted past that pause.
+
+    If the service declares `steps`, a release pauses at those counts. Otherwise `pause_s` applies after each replica.
+    """
     block = situation.block
     if not rollout.replaced:
         return False

@@ -17,19 +17,23 @@ __all__ = ["continue_job", "decide"]
 
 
 def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
-    """Work on the first stage that has something left to do. Without a step, a wait or a halt, replicas are next."""
+    """Work on the first stage that has something left to do: the risks, the backup, the snapshot or the jobs.
+
+    A decision without a step, a wait or a halt means that the first replica may begin.
+    """
     others = situation.others
     risks = [each for each in view.risks if each not in rollout.confirmed]
-    if risks and not rollout.stopped:
+    if risks and not rollout.stopped:  # stopped replicas are not kept down for a person's answer
         return wait_by(rollout, WaitReason.RISKS, *risks)
-    rollout = replace(rollout, jobs={**dict.fromkeys(others.jobs, JobProgress.DONE), **rollout.jobs})
+    run_by_others = dict.fromkeys(others.jobs, JobProgress.DONE)  # a shared job runs only once
+    rollout = replace(rollout, jobs={**run_by_others, **rollout.jobs})
     if backing_up := _backup(rollout, view, situation):
         return backing_up
-    if view.data is not None:
+    if view.data is not None:  # the rollout stops for a snapshot
         replicas = tuple(each.id for each in view.replicas)
         if copying := snapshot_steps.before_jobs(rollout, view.data, replicas, others, situation.now):
             return copying
-        if Stage.JOBS not in others.holds:  # the copy is over, so the usual time for a start begins
+        if Stage.JOBS not in others.holds:  # the copy is over: downtime beyond a usual start now counts as an outage
             rollout = replace(rollout, quiet_until=min(rollout.quiet_until, situation.now + OUTAGE_MIN))
     job = next((each for each in view.jobs if each.name not in rollout.jobs), None)
     rollout = replace(rollout, stage=Stage.REPLACE if job is None else Stage.JOBS)
@@ -41,9 +45,10 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
 def continue_job(rollout: Rollout, job: Job, situation: Situation) -> Decision:
     """Take the job one step further. During a freeze or the outage of a dependency, no job is created or started."""
     decision = next_of_job(rollout, job, situation.now, situation.block.start_allowance_s)
-    begins = decision.step is not None and decision.step.verb is not Verb.END_JOB
-    if begins and (cause := situation.held or situation.outage):
-        return wait_by(rollout, WaitReason.HELD, cause)
+    creates_or_starts = decision.step is not None and decision.step.verb is not Verb.END_JOB
+    obstacle = situation.held or situation.outage
+    if creates_or_starts and obstacle:
+        return wait_by(rollout, WaitReason.HELD, obstacle)
     return decision
 
 
@@ -54,7 +59,8 @@ def _backup(rollout: Rollout, view: View, situation: Situation) -> Decision | No
     has_changed_something = rollout.jobs or rollout.stopped or situation.others.have_begun
     if rollout.stage > Stage.BACKUP and has_changed_something:  # too late for another backup
         return None
-    at_backup, hold = replace(rollout, stage=Stage.BACKUP), situation.others.holds.get(Stage.BACKUP)
+    at_backup = replace(rollout, stage=Stage.BACKUP)
+    hold = situation.others.holds.get(Stage.BACKUP)  # another member has to go first
     match next_of_backup(rollout, view.backup, situation.now):
         case Halt(code=code, reason=reason):
             return Decision(rollout=halted(at_backup, code, reason))

@@ -18,7 +18,11 @@ RECOVERY: Micros = 60 * SECOND  # the time that new replicas get once an outage 
 
 
 def judged(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Wait | None]:
-    """Halt the rollout if a replaced replica has crashed or lost its health. If an outage explains that, wait."""
+    """Judge the replicas that are already replaced. Return the rollout, and the wait for one of them, if any.
+
+    The rollout halts if a new copy has crashed or lost its health, or another tool has changed its revision. It waits
+    instead if an outage may explain the failure.
+    """
     if rollout.kind == Kind.ROLLBACK or rollout.halt is not None:  # a rollback has nothing better to return to
         return rollout, None
     for replica in view.replicas:
@@ -33,7 +37,10 @@ def judged(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout,
 
 
 def shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
-    """Return a cause outside the release that would explain failures of new replicas, or ""."""
+    """Return a cause outside the release that would explain failures of new replicas, or "".
+
+    A rollout that has stopped its replicas for a snapshot accepts no such cause, since it must not keep them down.
+    """
     if rollout.stopped:
         return ""
     if situation.outage:
@@ -42,54 +49,69 @@ def shared_outage(rollout: Rollout, view: View, situation: Situation) -> str:
 
 
 def suspects(rollout: Rollout, view: View) -> dict[str, Copy]:
-    """Return, by replica, the new copies whose failure the next step may hold against the release."""
+    """Return, by replica, the new copies that fail: they have crashed, exited, are unhealthy or have relapsed."""
     new = {each.id: each.new for each in view.replicas if each.new is not None}
     failed = {name: copy for name, copy in new.items() if copy.crashes or is_in(copy, Life.UNHEALTHY, Life.EXITED)}
     return failed | _relapsed(rollout, view)
 
 
 def _judge(rollout: Rollout, name: str, copy: Copy, view: View, situation: Situation) -> tuple[Rollout, Wait | None]:
-    """Judge one relapsed replica: wait for it, halt the rollout, or accept its restart."""
-    outage, shown = shared_outage(rollout, view, situation), show_replica(name)
-    is_ready, may_recover = copy.life is Life.READY, situation.now < rollout.excused_at + RECOVERY
-    in_outage = wait_for(WaitReason.RESTARTED_IN_OUTAGE if is_ready else WaitReason.FAILS_IN_OUTAGE, shown, outage)
-    accepted = replace(rollout, replaced={**rollout.replaced, name: copy.identity})
-    if _is_done_and_steady(rollout, view):  # the watch judges whatever follows
-        return (rollout, in_outage) if outage and may_recover else (accepted, None)
+    """Judge the relapsed copy of the replica `name`: wait for it, accept its restart, or halt the rollout."""
+    outage = shared_outage(rollout, view, situation)
+    shown = show_replica(name)
+    is_ready = copy.life is Life.READY  # then it has relapsed by restarting
+    may_recover = situation.now < rollout.excused_at + RECOVERY
+    outage_wait = wait_for(WaitReason.RESTARTED_IN_OUTAGE if is_ready else WaitReason.FAILS_IN_OUTAGE, shown, outage)
+    # With its present identity recorded, the restarted copy no longer counts as relapsed.
+    restart_accepted = replace(rollout, replaced={**rollout.replaced, name: copy.identity})
+    if _is_done_and_steady(rollout, view):
+        if outage and may_recover:
+            return rollout, outage_wait
+        return restart_accepted, None  # the watch judges whatever follows
     if outage:
-        excused = tuple(each.identity for each in _proven_copies(rollout, view).values())
-        return replace(rollout, excused_at=situation.now, excused=excused), in_outage
-    if copy.life is Life.EXITED and copy.identity in rollout.excused:  # its repair may be in backoff
+        excused = tuple(each.identity for each in _once_ready_copies(rollout, view).values())
+        return replace(rollout, excused_at=situation.now, excused=excused), outage_wait
+    if copy.life is Life.EXITED and copy.identity in rollout.excused:
+        # The copy was in an outage that is now over, and its repair may still be in backoff.
         return replace(rollout, excused_at=situation.now), wait_for(WaitReason.REPAIR, shown)
     if may_recover:
-        return (accepted, None) if is_ready else (rollout, wait_for(WaitReason.RECOVERY, shown))
+        return (restart_accepted, None) if is_ready else (rollout, wait_for(WaitReason.RECOVERY, shown))
     how = "it exited and was restarted" if copy.identity != rollout.replaced[name] else copy.life.value
     return halted(rollout, NOT_UP, f"{shown} failed after its replacement: {copy.detail or how}"), None
 
 
 def _is_done_and_steady(rollout: Rollout, view: View) -> bool:
     """Whether every replica is replaced and ready, and none has restarted since the outage was last seen."""
-    copies = _proven_copies(rollout, view).values()
+    copies = _once_ready_copies(rollout, view).values()
     steady = all(each.life is Life.READY and each.identity in rollout.excused for each in copies)
     return steady and not pending_replicas(rollout, view)
 
 
-def _proven_copies(rollout: Rollout, view: View) -> dict[str, Copy]:
-    """Return, by replica, the present copy of each replica that was ready when it was replaced."""
-    return {each.id: each.newest for each in view.replicas if rollout.replaced.get(each.id) and each.newest is not None}
+def _once_ready_copies(rollout: Rollout, view: View) -> dict[str, Copy]:
+    """Return, by replica, the present state of each new copy that was ready when its replacement was committed."""
+    copies = {}
+    for replica in view.replicas:
+        new_copy_was_ready = bool(rollout.replaced.get(replica.id))  # only a ready copy has its identity recorded
+        if new_copy_was_ready and replica.newest is not None:
+            copies[replica.id] = replica.newest
+    return copies
 
 
 def _relapsed(rollout: Rollout, view: View) -> dict[str, Copy]:
-    """Return those of the proven copies that are no longer ready, or that have restarted."""
+    """Return, by replica, the new copies that were ready once, and have since lost their readiness or restarted."""
     return {
         name: copy
-        for name, copy in _proven_copies(rollout, view).items()
+        for name, copy in _once_ready_copies(rollout, view).items()
         if copy.life is not Life.READY or copy.identity != rollout.replaced[name]
     }
 
 
 def _stable_replicas_fail(rollout: Rollout, view: View) -> bool:
-    """Whether the rollout has left some stable replicas untouched, and all of them fail."""
+    """Whether the rollout has left some stable replicas untouched, and all of them fail.
+
+    The stable replicas are those that were ready when the rollout began. If none was, a release takes those that still
+    run the earlier revision.
+    """
     stable = rollout.ready_before or [each.id for each in view.replicas if rollout.release and not each.current]
     untouched = set(stable) - {rollout.replica, *rollout.replaced}
     copies = [each.old for each in view.replicas if each.id in untouched]
@@ -100,4 +122,6 @@ def _fails(copy: Copy, *, release: bool) -> bool:
     """Whether a stable copy fails. One failed probe counts, since replicas are probed at different moments."""
     if copy.failing:
         return True
-    return copy.life is not Life.READY if release else copy.life is Life.UNHEALTHY  # a restart repairs exited copies
+    if release:
+        return copy.life is not Life.READY
+    return copy.life is Life.UNHEALTHY  # an exited copy does not count, since a rolling restart repairs it

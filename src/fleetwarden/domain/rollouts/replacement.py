@@ -5,6 +5,7 @@
     reverting:             drain the new copy, stop it, put the old copy back
 
 A rollout that halts or is held always takes its replica to one of those ends first, so that one copy is left.
+The step that puts the old copy back is `Verb.RESTORE`. It restores no data: `snapshot_steps` does that.
 """
 
 from __future__ import annotations
@@ -40,17 +41,18 @@ PULL_OVERDUE: Micros = 60 * SECOND
 
 def next_of_replacement(rollout: Rollout, replica: Replica, view: View, situation: Situation) -> Decision:
     """Judge the replica's new copy, choose the direction, and return the next step in that direction."""
-    rollout = with_replacement(rollout, protected=False)
+    rollout = with_replacement(rollout, protected=False)  # `judged` sets it again while the start allowance lasts
     turn = with_crashes_counted(Turn(rollout=rollout, replica=replica, view=view, situation=situation))
     if replica.id in rollout.replaced:  # its commit has begun
         return step_by(turn.rollout, Verb.COMMIT)
-    if Verb.RESTORE in replacement_of(rollout).done_at or replica.leftover:
+    is_putting_old_copy_back = Verb.RESTORE in replacement_of(rollout).done_at
+    if is_putting_old_copy_back or replica.leftover:  # the same step resolves the two copies of an earlier action
         return step_by(turn.rollout, Verb.RESTORE)
     if _is_recreated(turn):
         reason = f"another tool has recreated {turn.name}"
         return Decision(rollout=without_replacement(halted(turn.rollout, SUPERSEDED, reason)))
     turn = replace(turn, rollout=judged(turn))
-    if _was_stopped_with_data(turn) and _keeps_new_copy(turn) and is_in(replica.new, Life.EXITED):
+    if _person_stopped_migrating_release(turn) and _keeps_new_copy(turn) and is_in(replica.new, Life.EXITED):
         # `compose up` may be about to remove the copy that it has stopped, so the old copy is kept for a moment.
         rollout, waited = timed(turn.rollout, WaitReason.OTHER_TOOL, situation.now)
         if waited < OTHER_TOOL_WAIT:
@@ -63,8 +65,10 @@ def old_is_leaving(rollout: Rollout) -> bool:
     """Whether a step may have taken the old copy of the replica in progress out of service."""
     if rollout.replacement is None:
         return False
-    if rollout.replacement.old is OldCopy.DRAINED:  # a hook that fails with this code has refused the drain
-        return rollout.halt is None or rollout.halt.code != BACKUP_FAILED
+    if rollout.replacement.old is OldCopy.DRAINED:
+        # A pre-stop hook that refuses the drain halts the rollout with this code, and the old copy goes on serving.
+        hook_has_refused = rollout.halt is not None and rollout.halt.code == BACKUP_FAILED
+        return not hook_has_refused
     return rollout.replacement.old is OldCopy.STOPPED
 
 
@@ -72,20 +76,23 @@ def old_is_leaving(rollout: Rollout) -> bool:
 
 
 def _reverts(turn: Turn) -> bool:
-    """Whether the replica goes back to its old copy."""
+    """Whether the replica goes back to its old copy: the revert has begun, or the rollout is halted or held."""
     if turn.replica.old is None:
         return False
-    if not turn.rollout.has_new_copy:
+    is_reverting_already = not turn.rollout.has_new_copy
+    if is_reverting_already:
         return True
     if _ends_early(turn):
         return not _keeps_new_copy(turn)
     if not turn.situation.held:
         return False
-    return not (_old_has_left(turn) or _new_serves_alone(turn) or replacement_of(turn.rollout).protected)
+    # A hold, such as a freeze, reverts only a replacement that can be given up without harm.
+    may_be_migrating = replacement_of(turn.rollout).protected
+    return not (_old_has_left(turn) or _new_serves_alone(turn) or may_be_migrating)
 
 
 def _ends_early(turn: Turn) -> bool:
-    """Whether a halt ends this replacement. A new copy that already serves in the old one's place is completed."""
+    """Whether a halt cuts this replacement short. It does not if the new copy already serves in the old one's place."""
     return turn.rollout.halt is not None and not _new_serves_alone(turn)
 
 
@@ -93,7 +100,7 @@ def _keeps_new_copy(turn: Turn) -> bool:
     """Whether the new copy stays despite a halt, because the old copy may no longer fit the data."""
     if turn.rollout.is_one_way:
         return True
-    return turn.has_started and (turn.is_irreversible or _was_stopped_with_data(turn))
+    return turn.has_started and (turn.is_irreversible or _person_stopped_migrating_release(turn))
 
 
 def _old_has_left(turn: Turn) -> bool:
@@ -110,24 +117,33 @@ def _new_serves_alone(turn: Turn) -> bool:
 
 
 def _changed_by_hand(rollout: Rollout) -> bool:
+    """Whether the rollout has halted because a person or another tool has stopped or removed a replica."""
     return rollout.halt is not None and rollout.halt.code == TARGET_CHANGED
 
 
-def _was_stopped_with_data(turn: Turn) -> bool:
-    """Whether a person has stopped a release that may have migrated, and has not gone back to the old copy."""
-    if not (_changed_by_hand(turn.rollout) and turn.rollout.release and turn.allowance_s):
+def _person_stopped_migrating_release(turn: Turn) -> bool:
+    """Whether a person or their tool has stopped a release that may have migrated data, without going back.
+
+    Going back means running the old copy again. The rollout's own stop for a snapshot is not meant here.
+    """
+    if not (_changed_by_hand(turn.rollout) and turn.rollout.release and turn.has_data):
         return False
     if is_in(turn.replica.old, Life.EXITED):
         return True
+    # The old copy has not exited. In stop-first order, that counts as going back only if the new copy has exited.
     return not turn.rollout.start_first and not is_in(turn.replica.new, Life.EXITED)
 
 
 def _is_recreated(turn: Turn) -> bool:
-    """Whether another tool has replaced the new copy: that copy is gone, and one runs although the old one ended."""
+    """Whether another tool has recreated the replica during its replacement.
+
+    The started new copy is then gone. In the place of the old copy, which had ended, there is one that has not exited.
+    """
     rollout, replica = turn.rollout, turn.replica
     if replica.new is not None or not rollout.has_started_new_copy:
         return False
     old_has_ended = rollout.stopped_old or not rollout.start_first
+    # Without `creates`, the replica restarts in place, and so has no separate new copy that could be gone.
     return old_has_ended and replica.creates and not is_in(replica.old, Life.EXITED)
 
 
@@ -137,18 +153,23 @@ def _is_recreated(turn: Turn) -> bool:
 def _revert(turn: Turn) -> Decision:
     """Retire the new copy, let an old copy that was leaving exit, and then put the old copy back."""
     rollout, old = turn.rollout, turn.replica.old
-    may_have_migrated = rollout.jobs or (rollout.release and turn.has_started and turn.allowance_s)
-    if may_have_migrated and _ends_early(turn) and not rollout.stopped:
+    may_have_migrated = rollout.jobs or (rollout.release and turn.has_started and turn.has_data)
+    if may_have_migrated and _ends_early(turn) and not rollout.stopped:  # no snapshot will undo the migration
         turn = replace(turn, rollout=noted(rollout, DATA_STAYS))
     if retiring := retire(turn, turn.replica.new, new=True):
         return retiring
-    if old is not None and _old_has_left(turn) and not old.returned and (retiring := retire(turn, old, new=False)):
+    # An old copy that the platform has started again since its stop is back in service, and stays so.
+    old_has_to_exit = old is not None and _old_has_left(turn) and not old.returned
+    if old_has_to_exit and (retiring := retire(turn, old, new=False)):
         return retiring
     return step_by(turn.rollout, Verb.RESTORE)
 
 
 def _go_forward(turn: Turn) -> Decision:
-    """Create the new copy, start it, wait until it is ready, and commit it. After a halt, it is not waited for."""
+    """Return the next step towards the new copy: create it, start it, await it, retire the old copy, and commit.
+
+    If a halt cuts the replacement short, the new copy is committed without waiting for it to become ready.
+    """
     if turn.replica.new is None and turn.replica.creates:
         return _create(turn)
     if _is_to_start(turn):
@@ -159,7 +180,7 @@ def _go_forward(turn: Turn) -> Decision:
 
 
 def _create(turn: Turn) -> Decision:
-    """Create the new copy. A one-way rollout cannot give up, so it waits for the policy and for its image."""
+    """Create the new copy. A one-way rollout cannot give up, so it waits if it is forbidden or lacks its image."""
     if turn.rollout.is_one_way and turn.situation.forbidden:
         return wait_by(turn.rollout, WaitReason.FORBIDDEN, turn.name)
     if turn.rollout.is_one_way and not turn.view.prepared:
@@ -168,7 +189,7 @@ def _create(turn: Turn) -> Decision:
 
 
 def _pull_again(turn: Turn) -> Decision:
-    """Pull a missing image at intervals. After a while, that needs a person."""
+    """Pull a missing image every `PULL_PAUSE_S`. After `PULL_OVERDUE`, the pulls go on, but the rollout is stalled."""
     rollout, waited = timed(turn.rollout, WaitReason.IMAGE, turn.situation.now)
     is_overdue = waited >= PULL_OVERDUE
     cause = "" if turn.view.failure is None else f" ({turn.view.failure.reason})"
@@ -189,6 +210,7 @@ def _is_to_start(turn: Turn) -> bool:
 
 
 def _start(turn: Turn) -> Decision:
+    """Start the new copy, unless its start hook is running. In stop-first order, retire the old copy first."""
     if turn.replica.new is not None and turn.replica.new.busy:
         return wait_by(turn.rollout, WaitReason.REPLICA, turn.name, "its start hook")
     if not turn.rollout.start_first and (retiring := retire(turn, turn.replica.old, new=False)):
@@ -197,14 +219,16 @@ def _start(turn: Turn) -> Decision:
 
 
 def _await_readiness(turn: Turn) -> Decision:
-    new, awaited = turn.replica.new, turn.situation.others.unproven or "it"
+    """Wait for the new copy to become ready, or for the other member whose health check stands in for it."""
+    new = turn.replica.new
+    awaited = turn.situation.others.unproven or "it"
     doubt = f" ({new.detail})" if new is not None and new.unreachable else ""
     reason = WaitReason.REPLICA_OVERDUE if turn.is_overdue else WaitReason.REPLICA
     return wait_by(turn.rollout, reason, turn.name, f"{awaited} to become ready{doubt}")
 
 
 def _commit(turn: Turn) -> Decision:
-    """Count the replica as replaced, with the identity of its new copy if that copy is ready."""
+    """Decide on the COMMIT step, and record the replica as replaced: with its new copy's identity if that is ready."""
     new = turn.replica.new
     identity = new.identity if new is not None and turn.is_ready else ""
     return step_by(replace(turn.rollout, replaced={**turn.rollout.replaced, turn.replica.id: identity}), Verb.COMMIT)

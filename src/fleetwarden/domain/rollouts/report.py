@@ -50,7 +50,7 @@ def failure_cause(rollout: Rollout | None, outcome: Outcome) -> str:
     if rollout is None or rollout.halt is None:
         return outcome.detail
     warnings = [DATA_STAYS] if DATA_STAYS in rollout.notes else []
-    return _quoting(rollout, rollout.halt.reason, *warnings)
+    return _with_output_last(rollout, rollout.halt.reason, *warnings)
 
 
 def failure_report(rollout: Rollout | None, outcome: Outcome) -> str:
@@ -62,7 +62,7 @@ def failure_report(rollout: Rollout | None, outcome: Outcome) -> str:
         done.append(f"{listed(jobs)} had run")
     if count := len(rollout.replaced):
         done.append(f"it had replaced {count} of {max(count, rollout.total)} replicas")
-    return _quoting(rollout, rollout.halt.reason, *done, *rollout.notes)
+    return _with_output_last(rollout, rollout.halt.reason, *done, *rollout.notes)
 
 
 def success_report(headline: str, rollout: Rollout) -> str:
@@ -73,28 +73,35 @@ def success_report(headline: str, rollout: Rollout) -> str:
 
 
 def revert_note(replica: str, *, alive: bool) -> str:
+    """Return the note that a replica is back on its old container. `alive` means that this container still ran."""
     return f"{_REVERTED}{replica} was {'kept' if alive else 'restored'}"
 
 
 def stale_job_note(job: str) -> str:
+    """Return the warning that a job still has the image of a release that no replica runs."""
     return f"Compose may run the later image of {job}: until a fix is deployed, avoid docker compose up"
 
 
 def leftover_job_note(job: str) -> str:
+    """Return the warning that a job's container could not be cleaned up."""
     return (
         f"its job {job} has left a container with another image: before docker compose up, run docker compose rm {job}"
     )
 
 
 def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:
-    """Whether the action's report says more than an incident about its release would, and so has to be sent too."""
+    """Whether the report of a deploy has information that an incident about its release would lack.
+
+    If so, the incident's notification cannot stand in for the report, and both are sent.
+    """
     cause, _ = split_output(failure_cause(rollout, outcome))
-    if not outcome.ok and len(cause) > TEXT_MAX:  # the release keeps only the beginning
+    if not outcome.ok and len(cause) > TEXT_MAX:  # the release keeps only the beginning of the cause
         return True
     if rollout is None:
         return outcome.ok
     routine = (_REVERTED, LAST_OUTPUT, DATA_STAYS)
-    return bool(_precautions(rollout)) or any(each and not each.startswith(routine) for each in rollout.notes)
+    has_unusual_note = any(note and not note.startswith(routine) for note in rollout.notes)
+    return bool(_precautions(rollout)) or has_unusual_note
 
 
 def _precautions(rollout: Rollout) -> list[str]:
@@ -105,15 +112,15 @@ def _precautions(rollout: Rollout) -> list[str]:
 
 
 def _jobs(rollout: Rollout) -> list[str]:
+    """Name each job that has run successfully."""
     return [f"the job {name}" for name, progress in rollout.jobs.items() if progress is JobProgress.DONE]
 
 
-def _quoting(rollout: Rollout, reason: str, *clauses: str) -> str:
-    """Join the clauses, and move any quoted output of a program to the end.
+def _with_output_last(rollout: Rollout, reason: str, *clauses: str) -> str:
+    """Join the reason and the clauses, and end with the first program output that the reason or a note quotes.
 
-    A notification target that may not receive output is sent only the text before the quote.
+    The output comes last because a notification target that may not receive output gets only the text before it.
     """
-    texts = [split_output(each)[0] for each in (reason, *clauses)]
-    outputs = (split_output(each)[1] for each in (reason, *rollout.notes))
-    output = next(filter(None, outputs), "")
-    return prose(*texts, f"its {LAST_OUTPUT}{output}") if output else prose(*texts)
+    texts = [text for text, _ in map(split_output, (reason, *clauses))]
+    outputs = [output for _, output in map(split_output, (reason, *rollout.notes)) if output]
+    return prose(*texts, f"its {LAST_OUTPUT}{outputs[0]}") if outputs else prose(*texts)

@@ -23,20 +23,25 @@ KILL_WAIT_S = 30.0  # after SIGKILL, only an uninterruptible system call keeps a
 
 
 def retire(turn: Turn, copy: Copy | None, *, new: bool) -> Decision | None:
-    """Return the next step or wait that ends the new or the old copy, or None once that copy has ended."""
+    """Return the next step or wait that takes `copy` out of service, or None once it does not run.
+
+    `new` says whether `copy` is the replica's new copy or its old one.
+    """
     if copy is None:
         return None
     if copy.life in (Life.EXITED, Life.PENDING):
         return wait_by(turn.rollout, WaitReason.REPLICA, turn.name, "the engine") if copy.busy else None
     stop, kill = Step(verb=Verb.STOP, new=new), Step(verb=Verb.KILL, new=new)
     done_at = replacement_of(turn.rollout).done_at
-    if copy.returned and not copy.busy:  # the platform has started it again, and this run gets its own time to stop
+    if copy.returned and not copy.busy:
+        # The platform has started the copy again. Forget the earlier stop, so that this run gets its own grace period.
         done_at = {name: at for name, at in done_at.items() if name not in (stop.name, kill.name)}
         turn = replace(turn, rollout=with_replacement(turn.rollout, done_at=done_at))
     return _await_exit(turn, copy, new=new) if stop.name in done_at else _drain_and_stop(turn, copy, new=new)
 
 
 def _drain_and_stop(turn: Turn, copy: Copy, *, new: bool) -> Decision:
+    """Drain the copy if it has a proxy, a hook or a declared drain time. Then wait for the drain, and stop the copy."""
     drain, stop = Step(verb=Verb.DRAIN, new=new), Step(verb=Verb.STOP, new=new)
     declared_s = turn.situation.block.drain_s
     if drain.name not in replacement_of(turn.rollout).done_at:
@@ -49,6 +54,10 @@ def _drain_and_stop(turn: Turn, copy: Copy, *, new: bool) -> Decision:
 
 
 def _await_exit(turn: Turn, copy: Copy, *, new: bool) -> Decision:
+    """Wait for a copy that was asked to stop. Signal its orphaned children, and kill it after the grace period.
+
+    If the copy outlives the kill by `KILL_WAIT_S`, give up the replacement and halt the rollout.
+    """
     stop, sweep, kill = (Step(verb=verb, new=new) for verb in (Verb.STOP, Verb.SWEEP, Verb.KILL))
     done_at = replacement_of(turn.rollout).done_at
     if kill.name not in done_at and turn.elapsed(stop.name, turn.view.stop_grace_s):

@@ -33,9 +33,9 @@ def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     rollout = replace(rollout, step=step, steps=rollout.steps + 1)
     if step.verb is Verb.BACK_UP:  # its timeout also counts if the step is never settled
         return _begun_at(rollout, step.verb, now)
-    if step.verb is Verb.RESTORE:  # from here on, the earlier steps say nothing about the copies
+    if step.verb is Verb.RESTORE:  # the old copy is put back, so the times of the earlier steps no longer apply
         return with_replacement(reverting(rollout), done_at={step.name: now})
-    if step.new:
+    if step.new:  # only a revert drains or stops the new copy
         return reverting(rollout)
     if step.verb is Verb.STOP:
         return with_old_copy(rollout, OldCopy.STOPPED)
@@ -45,7 +45,11 @@ def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
 
 
 def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
-    """Record the outcome of the step in flight. An outcome of None means that its call did not begin."""
+    """Record the outcome of the step in flight. An outcome of None means that its call did not begin.
+
+    An unknown outcome is only counted, since the next view shows whether the step took effect. The `UNANSWERED_MAX`th
+    in a row counts as a failure. A failed step is retried if `retries` allows that.
+    """
     step = rollout.step
     assert step is not None
     rollout = replace(rollout, step=None)
@@ -55,7 +59,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
         return replace(rollout, unanswered=rollout.unanswered + 1)
     if not (outcome.ok or outcome.unknown_outcome):
         rollout = _without_effect(rollout, step)
-    if rejection := rejection_to_retry(rollout, step, outcome, now):
+    rejection = rejection_to_retry(rollout, step, outcome, now)
+    if rejection is not None:
         return replace(rollout, rejection=rejection)
     if rollout.rejection is not None:  # its retries are over, and so is any stall that they have caused
         rollout = replace(rollout, rejection=None, wait=None)
@@ -71,7 +76,7 @@ def _concluded(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> R
         return _after_cleanup(rollout, step.job, outcome)
     if step.verb is Verb.RESET_JOBS:
         return _after_job_reset(rollout, outcome)
-    if step.job or step.verb in SNAPSHOT_VERBS:
+    if step.job or step.verb in SNAPSHOT_VERBS:  # the step only begins the work, and a later view shows the result
         return rollout if outcome.ok else _after_refusal(rollout, step, outcome)
     if not outcome.ok:
         return _after_failure(rollout, step, outcome, now)
@@ -79,7 +84,8 @@ def _concluded(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> R
 
 
 def _done(rollout: Rollout, step: Step, now: Micros) -> Rollout:
-    if step.verb is Verb.COMMIT:
+    """Record a step that has succeeded. A commit, or putting the old copy back, ends the replacement."""
+    if step.verb is Verb.COMMIT:  # the votes for a promotion count only until the next replica is replaced
         return without_replacement(replace(rollout, replaced_at=now, approvers={}, skippers=()))
     if step.verb is Verb.RESTORE:
         return without_replacement(rollout)
@@ -89,10 +95,16 @@ def _done(rollout: Rollout, step: Step, now: Micros) -> Rollout:
 
 
 def _after_failure(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rollout:
-    """Halt on the first failure, which reverts the replica. If the revert fails too, leave the replica to a repair."""
-    if rollout.halt is None and step.verb not in (Verb.COMMIT, Verb.RESTORE):
+    """Apply the failure of a pull, a backup or a step of a replacement, which is not retried.
+
+    The first failure halts the rollout, whose next turns revert the replica. If a step fails after the halt, or is the
+    last one of its replacement, the replica is left to a repair.
+    """
+    is_last_step = step.verb in (Verb.COMMIT, Verb.RESTORE)
+    if rollout.halt is None and not is_last_step:
         return halted(rollout, outcome.code, outcome.detail)
-    if rollout.is_one_way and step.verb in (Verb.START, Verb.COMMIT):  # the other stopped replicas still need it
+    if rollout.is_one_way and step.verb in (Verb.START, Verb.COMMIT):
+        # The step counts as done, so that the rollout goes on to replace its other stopped replicas.
         left = "its start" if step.verb is Verb.START else "its old container"
         return _done(noted(rollout, f"{left} is left to a repair: {outcome.detail}"), step, now)
     reason = f"{show_replica(rollout.replica)} could not be completed"
@@ -100,22 +112,33 @@ def _after_failure(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) 
 
 
 def _after_refusal(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
-    """Halt if a job, a task or the stop of all replicas could not begin. A restore is retried instead."""
-    if step.verb in SNAPSHOT_VERBS:
+    """Halt the rollout because a job, a snapshot task or the stop of all replicas could not begin.
+
+    A job is the service's own, such as its migration. A task is the plane's check, copy or restore of the data.
+    While the data is being restored, the rollout does not halt: `snapshot_steps` repeats the step.
+    """
+    is_for_snapshot = step.verb in SNAPSHOT_VERBS  # a task or the stop, and not a job
+    if is_for_snapshot:  # `snapshot_steps` reports this reason while it waits to repeat the step
         rollout = replace(rollout, restore=replace(rollout.restore, refusal=outcome.detail[:300]))
-    return rollout if rollout.data is DataState.RESTORING else halted(rollout, outcome.code, outcome.detail)
+    if rollout.data is DataState.RESTORING:
+        return rollout
+    return halted(rollout, outcome.code, outcome.detail)
 
 
 def _after_start_of_all(rollout: Rollout, outcome: Outcome) -> Rollout:
-    """Give the stopped replicas back. If their start has failed, a repair follows."""
+    """Record that the rollout no longer keeps any replica stopped. If their start has failed, a repair follows."""
     has_old_replicas = any(each not in rollout.replaced for each in rollout.stopped)
     usual = "its old replicas run again" if has_old_replicas else ""
     return noted(replace(rollout, stopped=()), outcome.detail or usual)
 
 
 def _after_cleanup(rollout: Rollout, job: str, outcome: Outcome) -> Rollout:
-    """Note what a job, or with "" the tasks, could not clean up. A job's cleanup gets a second try at the end."""
-    if job and job in rollout.untidy:
+    """Record the result of cleaning up after a job, or after the snapshot tasks if `job` is "".
+
+    A failed cleanup is listed in `untidy`. For a job, it also gets a note, and a second try at the rollout's end.
+    """
+    is_second_try = bool(job) and job in rollout.untidy
+    if is_second_try:  # there is no third try, so the job leaves the list whatever the result
         rollout = replace(rollout, untidy=tuple(each for each in rollout.untidy if each != job))
         return _without_leftover_notes(rollout, job) if outcome.ok else rollout
     if outcome.ok:
@@ -125,6 +148,7 @@ def _after_cleanup(rollout: Rollout, job: str, outcome: Outcome) -> Rollout:
 
 
 def _after_job_reset(rollout: Rollout, outcome: Outcome) -> Rollout:
+    """Record the attempt to give the jobs the image of the revision that serves. If it has failed, add a warning."""
     rollout = replace(rollout, tried_job_reset=True)
     if not outcome.ok:
         return noted(rollout, stale_job_note("its job"))
@@ -132,15 +156,17 @@ def _after_job_reset(rollout: Rollout, outcome: Outcome) -> Rollout:
 
 
 def _without_leftover_notes(rollout: Rollout, *jobs: str) -> Rollout:
+    """Remove the warnings that these jobs have left a container behind."""
     outdated = [leftover_job_note(job) for job in jobs]
     return replace(rollout, notes=tuple(each for each in rollout.notes if each not in outdated))
 
 
 def _without_effect(rollout: Rollout, step: Step) -> Rollout:
-    """Take back what `fenced` has assumed about the old copy, unless an earlier attempt may have had the effect."""
+    """Record that a step has had no effect. `fenced` has marked the old copy as drained or stopped: take that back."""
     if step.new or step.verb not in (Verb.DRAIN, Verb.STOP):
         return rollout
-    if rollout.unanswered or step.name in replacement_of(rollout).done_at:
+    earlier_attempt_may_have_worked = rollout.unanswered or step.name in replacement_of(rollout).done_at
+    if earlier_attempt_may_have_worked:
         return rollout
     if step.verb is Verb.STOP:
         return with_stop_undone(rollout)
@@ -158,6 +184,8 @@ def _merged(known: Mapping[str, JsonValue], more: Mapping[str, JsonValue]) -> di
         before = merged.get(name)
         if isinstance(before, list):
             merged[name] = list(dict.fromkeys([*before, *value]))
+        elif isinstance(before, dict):
+            merged[name] = before | value
         else:
-            merged[name] = before | value if isinstance(before, dict) else value
+            merged[name] = value
     return merged

@@ -32,7 +32,10 @@ _UNDOING = (DataState.CHANGED, DataState.RESTORED, DataState.NOT_RESTORED, DataS
 def before_jobs(
     rollout: Rollout, data: Data, replicas: tuple[str, ...], others: Others, now: Micros
 ) -> Decision | None:
-    """Check the data, stop the replicas, and copy the data or, in a rollback, restore it. None once that is done."""
+    """Check the data, stop the replicas, and then copy the data (in a release) or restore it (in a rollback).
+
+    Return the next step or wait, or None once all that is done. `replicas` has the ids of the replicas to stop.
+    """
     task = Task.COPY if rollout.release else Task.RESTORE
     if data.refusal and rollout.data is not DataState.RESTORING:
         return _give_up(rollout, data.refusal)
@@ -43,12 +46,13 @@ def before_jobs(
         return _held(rollout, others) or _check_or_copy(rollout, Task.CHECK, data, now)
     if task in rollout.tasks:
         return _tidy(rollout, data)
-    if rollout.release and data.writer and data.runs and data.runs[task].state is not JobState.ABSENT:
+    copies_beside_writer = rollout.release and data.runs and data.writer
+    if copies_beside_writer and data.runs[task].state is not JobState.ABSENT:  # the copy has begun
         return _give_up(rollout, f"{data.writer} was started during the copy")
     if data.active or not rollout.stopped:
         rollout = replace(rollout, stage=Stage.STOP)
         return _held(rollout, others) or _stop(_with_stopped(rollout, data, replicas, now), data, now)
-    if not data.runs:
+    if not data.runs:  # this member has no data of its own, and only had to stop
         return _tidy(rollout, data)
     rollout = replace(rollout, stage=Stage.COPY)
     if held := _held(rollout, others):
@@ -57,25 +61,31 @@ def before_jobs(
 
 
 def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> Decision | None:
-    """Restore the data to undo a deploy, or to complete a rollback. Return None once a replica can start on it."""
-    is_undoing = rollout.release and bool(rollout.stopped) and rollout.data in _UNDOING and rollout.stage < Stage.RESUME
+    """Restore the data after a halt, either to undo a deploy or to complete a rollback.
+
+    Return the next step or wait, or None once replicas may start on the data.
+    """
     if rollout.release:
-        is_due = is_undoing and rollout.data is DataState.CHANGED and Task.COPY in rollout.tasks
+        is_undoing = bool(rollout.stopped) and rollout.data in _UNDOING and rollout.stage < Stage.RESUME
+        restore_is_due = is_undoing and rollout.data is DataState.CHANGED and Task.COPY in rollout.tasks
     else:
-        is_due = rollout.data is DataState.AWAITING_RESTORE and bool(data.runs)
+        is_undoing = False
+        restore_is_due = rollout.data is DataState.AWAITING_RESTORE and bool(data.runs)
     is_restoring = rollout.data is DataState.RESTORING
-    if data.active and (is_undoing or is_due or is_restoring):
+    # No old replica may run until the undo or the restore is over.
+    if data.active and (is_undoing or restore_is_due or is_restoring):
         return _stop(rollout, data, now)
-    if not (is_due or is_restoring):
+    if not (restore_is_due or is_restoring):
         return _tidy(rollout, data)
     rollout = replace(rollout, stage=Stage.UNDO if rollout.release else Stage.COPY)
-    if is_due and (held := _held(rollout, others)):
+    held = _held(rollout, others)
+    if restore_is_due and held is not None:  # a restore that has begun waits for no other member
         return held
     return _restore(rollout, data, now)
 
 
 def start_again(rollout: Rollout, data: Data, others: Others, now: Micros) -> Decision:
-    """Start the stopped replicas of a halted rollout again. The rollout has finished once it has none left."""
+    """Start the replicas that a halted rollout has stopped for a snapshot. If none is stopped, finish the rollout."""
     if not rollout.stopped:
         return Decision(rollout=rollout)
     if data.stopping:
@@ -92,16 +102,18 @@ def _held(rollout: Rollout, others: Others) -> Decision | None:
 
 
 def _tidy(rollout: Rollout, data: Data) -> Decision | None:
-    """Remove what the tasks have left, unless that has been given up."""
-    return None if data.tidy or "" in rollout.untidy else step_by(rollout, Verb.TIDY)
+    """Remove what the tasks have left behind. Return None if nothing is left, or if that cleanup has failed before."""
+    cleanup_has_failed = "" in rollout.untidy  # "" stands for the tasks
+    return None if data.tidy or cleanup_has_failed else step_by(rollout, Verb.TIDY)
 
 
 def _give_up(rollout: Rollout, reason: str, code: str = SNAPSHOT_FAILED) -> Decision:
+    """Halt the rollout before its first replica, and clean up after the tasks."""
     return step_by(halted(rollout, code, f"nothing was replaced, since {reason}"), Verb.TIDY)
 
 
 def _with_stopped(rollout: Rollout, data: Data, replicas: tuple[str, ...], now: Micros) -> Rollout:
-    """Make the rollout responsible for the replicas that it is about to stop for the first time."""
+    """Record the replicas that the rollout is about to stop, and must leave running. Only the first stop counts."""
     if rollout.stopped:
         return rollout
     quiet_until = now + int(data.timeout_s * SECOND)
@@ -111,7 +123,11 @@ def _with_stopped(rollout: Rollout, data: Data, replicas: tuple[str, ...], now: 
 
 
 def _stop(rollout: Rollout, data: Data, now: Micros) -> Decision:
-    """Stop every replica. A failed stop halts a rollout, so only the stop before a restore is retried here."""
+    """Stop every replica, or wait for a stop that is in progress.
+
+    A failed stop normally halts the rollout. The stop before a restore cannot be given up, so it is retried here every
+    `RETRY_AFTER`, and the rollout is stalled meanwhile.
+    """
     refusal = (data.refusal or rollout.restore.refusal)[:300]
     rollout = replace(rollout, restore=replace(rollout.restore, refusal=refusal))
     stall = wait_for(WaitReason.STOP_FAILED, refusal) if refusal else None
@@ -125,7 +141,10 @@ def _stop(rollout: Rollout, data: Data, now: Micros) -> Decision:
 
 
 def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Decision:
-    """Run a task that leaves the data as it is, so that any failure simply halts the rollout."""
+    """Begin the check or the copy, wait for it, or record its result.
+
+    Neither task changes the data, so any failure simply halts the rollout.
+    """
     run = data.runs[task]
     if run.state is JobState.RUNNING and _is_overdue(rollout, data, now):
         return _give_up(rollout, f"the {task} of its data has not ended after {data.timeout_s:g} s")
@@ -149,14 +168,14 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
 def _restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
     """Begin the restore, wait for it, or deal with its result."""
     run = data.runs[Task.RESTORE]
-    if run.state is not JobState.ABSENT:  # the substrate is believed, even if the store knows of no restore
+    if run.state is not JobState.ABSENT:  # a restore has begun, even if the stored state does not say so
         rollout = with_data(rollout, DataState.RESTORING)
     if run.failure:
         rollout = replace(rollout, restore=replace(rollout.restore, failure=run.failure, how=run.how))
     if run.state is JobState.RUNNING:
         return _await_restore(rollout, data, now)
     if data.writer:
-        may_be_given_up = rollout.data is DataState.IN_USE
+        may_be_given_up = rollout.data is DataState.IN_USE  # a rollback that has not touched the data yet
         return wait_by(
             rollout, WaitReason.WRITER_BEFORE_ROLLBACK if may_be_given_up else WaitReason.WRITER, data.writer
         )
@@ -182,8 +201,10 @@ def _await_restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
 
 def _restore_again(rollout: Rollout, run: Run, now: Micros) -> Decision:
     """Repeat a restore that has failed, that a writer has spoilt, or whose container is gone."""
-    failure, repeats = run.failure or rollout.restore.refusal, rollout.evidence.get(REPEATS, 0)
-    if run.how is Failed.DIFFERS and not run.spoilt_by and repeats >= REPEATS_MAX:
+    failure = run.failure or rollout.restore.refusal
+    repeats = rollout.evidence.get(REPEATS, 0)
+    has_unknown_writer = run.how is Failed.DIFFERS and not run.spoilt_by
+    if has_unknown_writer and repeats >= REPEATS_MAX:
         return wait_by(rollout, WaitReason.RESTORE_GIVEN_UP, failure)
     if failure and _age(rollout, now) < RETRY_AFTER:
         return wait_by(rollout, WaitReason.RESTORE_FAILED, failure)
@@ -193,14 +214,15 @@ def _restore_again(rollout: Rollout, run: Run, now: Micros) -> Decision:
     if not failure:
         return _begin(rollout, Task.RESTORE, now)
     retried = replace(rollout, restore=replace(rollout.restore, retries=rollout.restore.retries + 1))
-    # A stall lasts through the retry. A failure that has not stalled yet does so, with its notice, in the next turn.
+    # A stalled rollout stays stalled during the retry. Any other stalls in its next turn, which also sends the notice.
     stall = wait_for(WaitReason.RESTORE_FAILED, failure) if rollout.restore_stalled else None
     return replace(_begin(retried, Task.RESTORE, now), wait=stall)
 
 
 def _restored(rollout: Rollout, data: Data) -> Rollout:
     """Record a restore that has succeeded, and say where the newer files are."""
-    source, aside = rollout.evidence.get(SOURCE), snapshot_id(data.key, Task.RESTORE)
+    source = rollout.evidence.get(SOURCE)
+    aside = snapshot_id(data.key, Task.RESTORE)
     origin = f" from the snapshot {source}" if source else ""
     notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}"]
     if data.unique_writes:
@@ -215,7 +237,9 @@ def _restored(rollout: Rollout, data: Data) -> Rollout:
 
 
 def _begin(rollout: Rollout, task: Task, now: Micros) -> Decision:
-    begun_at, restore = {**rollout.begun_at, Verb.RUN_TASK: now}, replace(rollout.restore, refusal="")
+    """Decide to start the task. Record when it began, and forget why an earlier attempt was refused."""
+    begun_at = {**rollout.begun_at, Verb.RUN_TASK: now}
+    restore = replace(rollout.restore, refusal="")
     return step_by(replace(rollout, begun_at=begun_at, restore=restore), Verb.RUN_TASK, task)
 
 
@@ -225,4 +249,5 @@ def _age(rollout: Rollout, now: Micros) -> Micros:
 
 
 def _is_overdue(rollout: Rollout, data: Data, now: Micros) -> bool:
+    """Whether the latest task has run for longer than the snapshot's timeout."""
     return _age(rollout, now) > data.timeout_s * SECOND

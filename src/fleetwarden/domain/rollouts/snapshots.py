@@ -32,7 +32,7 @@ class Snapshot(Record):
 
 
 class Run(Record):
-    """The latest run of a task."""
+    """The latest run of a task, which is a helper container that checks, copies or restores the data."""
 
     state: JobState = JobState.ABSENT
     failure: str = ""
@@ -60,5 +60,8 @@ class Data(Record):
 
 
 def snapshot_id(key: str, task: Task) -> str:
-    """Return the id of the copy that this task of the action makes."""
+    """Return the id of the snapshot that a task makes for the action with this key.
+
+    A restore makes a snapshot too, of the data that it replaces.
+    """
     return digest([key, task])[-10:]

@@ -57,28 +57,38 @@ def describe_data(rollout: Rollout) -> str:
 
 
 def stall_accepted(rollout: Rollout, why: str) -> Rollout:
-    """Go on with the data as it is, because a person has said so. `why` names that person."""
+    """Apply `rollout accept`: let a stalled rollout go on with the data as it is. `why` names the person who accepts.
+
+    A rollout that cannot replace its stopped replicas then starts their old copies. Any other gives up its restore.
+    """
     if rollout.is_stuck_one_way:
         note = f"its stopped replicas were started on the data of another version by {why}"
         return noted(with_data(replace(rollout, rejection=None, wait=None), DataState.OVERRULED), note)
     accepted = noted(rollout, f"its restore was ended by {why}")
     if Task.RESTORE not in rollout.tasks:
         accepted = with_data(replace(accepted, tasks=(*rollout.tasks, Task.RESTORE)), DataState.ACCEPTED)
-        if rollout.paths:  # its incident stays open, since nothing has compared the data with the copy
+        has_own_data = bool(rollout.paths)
+        if has_own_data:  # UNRESTORED keeps the incident open, since nothing has compared the data with the snapshot
             state = describe_data(rollout)
             accepted = noted(replace(accepted, evidence={**rollout.evidence, UNRESTORED: state}), state)
-    stage = rollout.stage if rollout.data is DataState.RESTORING else Stage.RESUME  # past the stop that keeps failing
+    # If the restore has not begun, the stop before it may be what keeps failing. The stage RESUME skips that stop.
+    stage = rollout.stage if rollout.data is DataState.RESTORING else Stage.RESUME
     return replace(accepted, stage=stage, restore=replace(rollout.restore, refusal=""), wait=None)
 
 
 def left_removed(rollout: Rollout) -> str:
-    """Give the state and the remedy if an ended rollout has lost its stopped replicas, as to a prune. Else ""."""
+    """Describe a service whose replicas were removed while a snapshot had them stopped, and say how to start it.
+
+    `rollout` has ended. If it has halted and still lists stopped replicas that it has not replaced, something such as a
+    prune has removed them. Otherwise return "".
+    """
     if rollout.halt is None or all(each in rollout.replaced for each in rollout.stopped):
         return ""
     return f"it was removed or undeclared while it was stopped for a snapshot, {_data_of_removed(rollout)}"
 
 
 def _data_of_removed(rollout: Rollout) -> str:
+    """Return the end of the text of `left_removed`: the state of the data, and what a person should do."""
     if rollout.data is DataState.RESTORING:
         return "and its data may be half restored. Restore it from its snapshot before you start it"
     if not rollout.release:

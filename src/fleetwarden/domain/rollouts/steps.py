@@ -47,7 +47,7 @@ def is_rolling(request: ActionRequest) -> bool:
 
 
 def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, ...] = ()) -> Rollout:
-    """Return the first state of the request's rollout."""
+    """Return the first state of the request's rollout. See `Rollout` for the fields `returns` and `spared`."""
     return Rollout(
         kind=request.kind,
         release=request.kind == Kind.DEPLOY or releases_edit(request),
@@ -58,12 +58,15 @@ def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, .
 
 
 def aborted(rollout: Rollout, reason: str) -> Rollout:
-    """Halt on a person's command. The data state moves at once, so that other members learn both together."""
+    """Halt the rollout on a person's command.
+
+    The data state is updated in the same change, so that no other member sees the halt with an outdated data state.
+    """
     return data_states.after_abort(halted(rollout, ABORTED, reason))
 
 
 def leaves_gap(rollout: Rollout) -> bool:
-    """Whether a replica serves nothing until the rollout goes on."""
+    """Whether a replica is out of service until the rollout goes on: its old copy has left, and no new copy runs."""
     return bool(rollout.stopped) or (old_is_leaving(rollout) and not rollout.has_started_new_copy)
 
 
@@ -71,8 +74,9 @@ def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollo
     """Return the rollout's new state and its next step. With neither a step nor a `wait`, it has finished."""
     if rollout.stopped or situation.others.stopped:  # nothing may keep the application from serving again
         situation = replace(situation, held="", unapproved="", outage="")
-    decision = _decide(data_states.as_viewed(_counted(rollout, view), view, situation), view, situation)
-    if decision.step is None and decision.wait is None:
+    viewed = data_states.as_viewed(_counted(rollout, view), view, situation)
+    decision = _decide(viewed, view, situation)
+    if decision.step is None and decision.wait is None:  # only the cleanup after its jobs may be left
         decision = _job_cleanup(decision.rollout, view, situation)
     decision = paced(decision, situation.now)
     return replace(data_states.after_progress(decision.rollout), wait=decision.wait), decision.step
@@ -80,9 +84,11 @@ def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollo
 
 def _counted(rollout: Rollout, view: View) -> Rollout:
     """Count the updated replicas. The first turn also notes which replicas were ready, and which are to restart."""
-    if not rollout.total:
-        restores = rollout.kind == Kind.ROLLBACK and view.data is not None
-        restarts = tuple(each.id for each in view.replicas) if restores or rollout.kind == Kind.RESTART else ()
+    is_first_turn = not rollout.total
+    if is_first_turn:
+        # A rollback that restores a snapshot stops every replica, even one that already runs the wanted revision.
+        restores_data = rollout.kind == Kind.ROLLBACK and view.data is not None
+        restarts = tuple(each.id for each in view.replicas) if restores_data or rollout.kind == Kind.RESTART else ()
         ready = tuple(each.id for each in view.replicas if is_in(each.old, Life.READY))
         rollout = replace(rollout, restarts=restarts, ready_before=ready)
     total = len(view.replicas)
@@ -99,7 +105,8 @@ def _decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
         if replica is not None:
             return _continue_replica(rollout, replica, view, situation)
         rollout = without_replacement(halted(rollout, TARGET_CHANGED, f"{show_replica(rollout.replica)} was removed"))
-    if (job := open_job(rollout, view.jobs)) is not None:  # a halt waits for the job too
+    job = open_job(rollout, view.jobs)
+    if job is not None:  # even a halted rollout waits for its job
         return preparation.continue_job(rollout, job, situation)
     if rollout.halt is not None:
         return _after_halt(rollout, view, situation)
@@ -108,11 +115,13 @@ def _decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
 
 def _continue_replica(rollout: Rollout, replica: Replica, view: View, situation: Situation) -> Decision:
     """Go on with the replacement in progress, unless its old copy has come back and is recovering its data."""
-    if replica.old is not None and replica.old.denied:
+    if replica.old is not None and replica.old.denied:  # the engine has refused to stop the old copy
         rollout = with_stop_undone(rollout)
     came_back = replica.old is not None and replica.old.returned and not rollout.has_started_new_copy
-    if came_back and rollout.halt is None and (waiting := pauses.for_recovering_copy(rollout, view, situation)):
-        return waiting
+    if came_back and rollout.halt is None:
+        waiting = pauses.for_recovering_copy(rollout, view, situation)
+        if waiting is not None:
+            return waiting
     return next_of_replacement(rollout, replica, view, situation)
 
 
@@ -129,7 +138,8 @@ def _between_replicas(rollout: Rollout, relapse: Wait | None, view: View, situat
         return waiting
     if situation.unapproved:
         return wait_by(rollout, WaitReason.APPROVAL, situation.unapproved)
-    if not (rollout.replacing or rollout.replaced):
+    is_before_first_replica = not (rollout.replacing or rollout.replaced)
+    if is_before_first_replica:
         decision = pauses.for_recovering_copy(rollout, view, situation) or preparation.decide(rollout, view, situation)
         if decision.step is not None or decision.wait is not None or decision.rollout.halt is not None:
             return decision
@@ -138,7 +148,10 @@ def _between_replicas(rollout: Rollout, relapse: Wait | None, view: View, situat
 
 
 def _first_to_replace(pending: list[Replica], view: View) -> Replica:
-    """Choose a replica with a leftover copy, or else one that is not ready, or else the first."""
+    """Choose the next replica to replace. Replicas that an earlier action has left with two copies go first.
+
+    Among equals, a replica that is not ready goes first, unless the substrate prescribes the order.
+    """
     leftovers = [each for each in pending if each.leftover]
     candidates = leftovers or pending
     failed = [each for each in candidates if not view.ordered and not is_in(each.old, Life.READY)]
@@ -146,17 +159,24 @@ def _first_to_replace(pending: list[Replica], view: View) -> Replica:
 
 
 def _begin_replica(rollout: Rollout, replica: Replica, view: View, situation: Situation) -> Decision:
+    """Begin to replace the replica. Its new copy starts first if the substrate wants that, and the old copy works."""
     beside = view.start_first and is_in(replica.old, Life.READY, Life.STARTING)
     replacement = Replacement(replica=replica.id, order=Order.START_FIRST if beside else Order.STOP_FIRST)
-    passed = rollout.updated if rollout.replaced else 0  # replicas that an earlier rollout has updated skip no pause
+    # The pauses up to the present count are over. Before the first replacement, that count has only replicas that an
+    # earlier rollout has updated, and those skip no pause.
+    passed = rollout.updated if rollout.replaced else 0
     rollout = replace(rollout, replacement=replacement, replacing=True, promoted=max(rollout.promoted, passed))
     return next_of_replacement(rollout, replica, view, situation)
 
 
 def _after_halt(rollout: Rollout, view: View, situation: Situation) -> Decision:
-    """End a halted rollout so that no replica stays stopped, and none starts on the data of another revision."""
+    """End a halted rollout so that no replica stays stopped, and none starts on the data of another revision.
+
+    After a stop for a snapshot, restore the data if that is due. Then start the old replicas again, or replace them if
+    they no longer fit the data.
+    """
     data, others = view.data, situation.others
-    if data is None:
+    if data is None:  # the rollout does not stop for a snapshot, so nothing is left to do
         return Decision(rollout=rollout)
     if restoring := snapshot_steps.after_halt(rollout, data, others, situation.now):
         return restoring
@@ -172,8 +192,11 @@ def _after_halt(rollout: Rollout, view: View, situation: Situation) -> Decision:
 
 
 def _job_cleanup(rollout: Rollout, view: View, situation: Situation) -> Decision:
-    """Clean up after the jobs. That comes last, so that no replica waits for the retries of a cleanup."""
-    untidy_jobs = [name for name in rollout.untidy if name]
+    """Retry a job's failed cleanup, or reset the images of the jobs. If neither is due, finish the rollout.
+
+    This comes last, so that no replica waits for the retries of a cleanup.
+    """
+    untidy_jobs = [name for name in rollout.untidy if name]  # "" stands for the snapshot tasks
     if untidy_jobs and rollout.replaced and rollout.halt is None:
         return step_by(rollout, Verb.END_JOB, untidy_jobs[0])
     if view.stale_jobs and _takes_jobs_back(rollout, situation):
@@ -182,13 +205,18 @@ def _job_cleanup(rollout: Rollout, view: View, situation: Situation) -> Decision
 
 
 def _takes_jobs_back(rollout: Rollout, situation: Situation) -> bool:
-    """Whether this rollout has to give the jobs the image of the revision that serves, so that Compose runs that."""
+    """Whether this rollout has to reset the jobs to the image of the revision that serves.
+
+    Otherwise `docker compose up` would run a job of the abandoned release. A rollback that goes through resets the
+    jobs, and so does a deploy that has halted after a job.
+    """
     if situation.block.reversible is True or rollout.tried_job_reset:
         return False
-    if rollout.halt is None or rollout.has_begun_restore:
+    goes_through = rollout.halt is None or rollout.has_begun_restore  # a halt does not stop a restore that has begun
+    if goes_through:
         return rollout.kind == Kind.ROLLBACK
-    if rollout.halt.code == TARGET_CHANGED:
+    if rollout.halt is not None and rollout.halt.code == TARGET_CHANGED:  # a person or another tool has taken over
         return False
     # A member that has only waited for a job leaves the job to the member that has run it.
-    ran = rollout.ran_job or JobProgress.FAILED in rollout.jobs.values()
-    return ran or bool(rollout.jobs and rollout.replacing)
+    ran_job_itself = rollout.ran_job or JobProgress.FAILED in rollout.jobs.values()
+    return ran_job_itself or bool(rollout.jobs and rollout.replacing)

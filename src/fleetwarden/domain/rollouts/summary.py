@@ -10,7 +10,10 @@ __all__ = ["activity", "is_paused", "summary"]
 
 
 def is_paused(rollout: Rollout) -> bool:
-    """Whether the rollout waits between replicas for an operator or for the end of a step's pause."""
+    """Whether the rollout is shown as paused: it waits between replicas for a person, or for a timed pause to end.
+
+    A halted rollout does not count as paused, and neither does a stalled restore.
+    """
     waits = rollout.paused_by or rollout.until or (rollout.needs_person and not rollout.restore_stalled)
     return bool(waits) and not rollout.replica and rollout.halt is None
 

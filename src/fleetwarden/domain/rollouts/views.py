@@ -42,8 +42,8 @@ class Copy(Record):
     unreachable: bool = False  # its health check cannot reach it, as while it is paused
     returned: bool = False  # the platform has started it again since this rollout stopped it, as in a reboot
     denied: bool = False  # its stop was denied after that step had ended, and has had no effect
-    crashes: int = 0  # of the copy that the rollout awaits: how often the platform has restarted it
-    ran_s: float = 0.0  # of the same copy: its longest known run
+    crashes: int = 0  # how often the platform has restarted it; set only for the new copy that the rollout awaits
+    ran_s: float = 0.0  # its longest known run; also set only for that new copy
 
 
 class Replica(Record):
@@ -53,11 +53,12 @@ class Replica(Record):
     old: Copy | None = None
     new: Copy | None = None  # the copy that this rollout has made
     current: bool = False  # its newest copy has the wanted revision
-    creates: bool = False  # its new copy needs a CREATE
+    creates: bool = False  # its new copy needs a CREATE step, which a restart in place does not
     leftover: bool = False  # an earlier action left it with two copies
 
     @property
     def newest(self) -> Copy | None:
+        """The new copy if there is one, or else the old copy."""
         return self.new or self.old
 
 
@@ -108,6 +109,7 @@ def pending_replicas(rollout: Rollout, view: View) -> list[Replica]:
 
 
 def _needs_replacing(rollout: Rollout, replica: Replica) -> bool:
+    """Whether the replica is being replaced, is due a restart, is down, has two copies, or runs another revision."""
     if replica.id == rollout.replica or replica.id in rollout.restarts:
         return True
     is_down = is_in(replica.old, Life.EXITED, Life.ORPHANED, Life.PENDING)
