@@ -58,7 +58,7 @@ def test_from_three_sick_services_on_nothing_is_repaired_and_one_page_goes_out(b
     assert decided(bench, "storm") == {(Kind.RESTART, name) for name in "abc"}
     bench.look()
     assert len(pages(bench)) == 1
-    assert "3 of 6 services of the fleet are unhealthy (a, b, c)" in pages(bench)[0]
+    assert "opened when 3 of 6 services of the fleet had failed (a, b, c)" in pages(bench)[0]
     assert bench.calls() == 0
 
 

@@ -209,3 +209,15 @@ def test_old_code_on_migrated_data_names_the_backup_and_closes_the_incident_only
     first, second, *_ = after(case(seen(UP), backup_at=at(0), **MIGRATED)).steps
     assert first.label.endswith("restore the backup that its deploy made after 1970-01-01T00:16:40.000000Z")
     assert second.command == "fleetwarden rollout accept web"
+
+
+@pytest.mark.parametrize(
+    ("observed", "command"),
+    [
+        (seen(STARTING, generation=1), "explain"),  # unschedulable
+        (seen(UP, generation=1, total=2, status=ServiceStatus.DEGRADED), "explain"),  # over its quota
+        (seen(STARTING, generation=1, replica={"started_at": at(0)}), "logs"),
+    ],
+)
+def test_a_replica_that_was_never_started_has_no_logs_to_read(observed, command):
+    assert after(situation(900, observed, short_since=0)).steps[0].command == f"fleetwarden {command} web"

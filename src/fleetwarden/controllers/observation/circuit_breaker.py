@@ -188,6 +188,6 @@ def _describe(scope: str, breaker: Breaker) -> str:
         f" and {breaker.unhealthy - NAMES_TOLD} more" if breaker.unhealthy > NAMES_TOLD else ""
     )
     return (
-        f"{breaker.unhealthy} of {breaker.total} services of {describe_scope(scope)} are unhealthy ({names}), "
-        f"and the threshold is {breaker.threshold}"
+        f"the circuit breaker opened when {breaker.unhealthy} of {breaker.total} services of {describe_scope(scope)} "
+        f"had failed ({names}), with a threshold of {breaker.threshold}"
     )

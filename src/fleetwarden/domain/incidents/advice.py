@@ -14,7 +14,15 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.judgement import failed_replicas, has_failed, is_failing_with_node
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.fleet import Inactive, Mode, ObservedInstance, ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.fleet import (
+    Inactive,
+    InstanceStatus,
+    Mode,
+    ObservedInstance,
+    ObservedService,
+    Presence,
+    ServiceStatus,
+)
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.images import abbreviated, same_tag
 from fleetwarden.domain.incidents import remedies
@@ -52,8 +60,19 @@ def advise(fault: Fault, situation: Situation) -> Advice:
     advice = next(each for each in results if each is not None)  # the last rule always applies
     steps = _past_denial(advice.steps, situation.denial) or (remedies.inspect(fault.service),)
     text = prose(advice.text, _quarantine_warning(situation))
-    distinct_steps = tuple(dict.fromkeys(steps))
+    distinct_steps = tuple(dict.fromkeys(_without_empty_logs(step, situation) for step in steps))
     return Advice(handler=advice.handler, text=text, steps=distinct_steps)
+
+
+def _without_empty_logs(step: NextStep, situation: Situation) -> NextStep:
+    """Replace the advice to read the logs if an orchestrator has not started the missing replicas, as under a quota."""
+    seen, name = situation.seen, situation.service.name
+    is_orchestrated = seen.generation is not None
+    if step != remedies.inspect(name) or not is_orchestrated or seen.ready >= seen.total:
+        return step
+    if any(each.started_at is not None for each in seen.instances if each.status is not InstanceStatus.UP):
+        return step
+    return remedies.explained(name, "Its platform has not started the missing replicas: remove the cause")
 
 
 def _plane(text: str, *steps: NextStep) -> Advice:
