@@ -157,7 +157,11 @@ def _occasion(watch: DeployWatch) -> str:
 def notify_watch(
     tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None, reports: str = ""
 ) -> None:
-    """Write a notice that cites the watch. A critical one escalates the service, whose incident sends the page."""
+    """Write a notice that cites the watch.
+
+    The notice itself never pages. For the severity `critical`, it escalates the service instead, and the service's
+    incident decides whether a person is needed.
+    """
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
     if severity == "critical":
         escalate_service(tx, watch.service, "failed_watch", summary)

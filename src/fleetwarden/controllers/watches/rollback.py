@@ -144,7 +144,7 @@ class RollbackFollowUp:
         return PolicyInputs(self._configuration).open(tx, [service.name])
 
     def _request(self, watch: DeployWatch, facts: Facts, target: Target) -> ActionRequest:
-        """Return the request for the rollback to `target`, without a reason for approval."""
+        """Build the request for the rollback to `target`. If the rollback requires approval, `_propose` adds why."""
         service, seen, rollback = facts.service, facts.seen, facts.release.rollback
         assert rollback is not None
         need = PlannedAction(kind=Kind.ROLLBACK, params=facts.params_for(target), reason=_reason(watch, facts, target))

@@ -67,7 +67,7 @@ class Surroundings:
         asking = (each.service for each in watches if each.changes_version or each.findings.http)
         return self._request({url for name in asking if (url := _url(fleet.services.get(name)))})
 
-    def adopted(self, tx: Tx, watch: DeployWatch, fleet: Fleet) -> DeployWatch:
+    def with_what_worked(self, tx: Tx, watch: DeployWatch, fleet: Fleet) -> DeployWatch:
         """Return the watch with an empty streak for its URL and each dependant that worked before its release.
 
         This is called at a watch's first step. A watch that has taken over such streaks from another watch keeps those.

@@ -96,6 +96,7 @@ class DeployWatches:
         request: Request = lambda _: {},
         terms: WatchDefaults | None = None,
     ) -> None:
+        """`request` sends the HTTP requests of `watch.http`. `terms` are the defaults for every watch."""
         self._store = store
         self._configuration = configuration
         self._observations = observations
@@ -106,7 +107,7 @@ class DeployWatches:
         self._terms = terms or WatchDefaults()
         self._baselines = SignalBaselines()
         self._surroundings = Surroundings(observations, request)
-        self._sample_at: Micros = 0
+        self._sample_at: Micros = 0  # for the interval at which signals, URLs and dependants are sampled
 
     def run(self, fence: LeaseFence) -> int:
         """Run every step that is due, and return how many there were. Raises StoreUnavailable."""
@@ -358,10 +359,12 @@ class _Batch:
 
     def _begun(self, watch: DeployWatch, service: Service | None, *, has_checks: bool) -> DeployWatch:
         """Return the watch as its first step sets it up, and store the baseline for a rollout's signal checks."""
-        begun = self._surroundings.adopted(self._tx, self._adopted(watch, service), self._fleet)
+        with_settings = self._adopted(watch, service)
+        begun = self._surroundings.with_what_worked(self._tx, with_settings, self._fleet)
         if has_checks and watch.kind in versions.ROLLOUTS:
             request = None if watch.action_seq is None else self._tx.outbox.get(watch.action_seq).request
-            self._baselines.pin(watch, watch.started if request is None else request.evidence.observed_at or 0)
+            before_release = watch.started if request is None else (request.evidence.observed_at or 0)
+            self._baselines.pin(watch, before_release)
         return begun
 
     def _probed(

@@ -92,7 +92,7 @@ def _with_relapses(incident: Incident, group: Group, now: Micros) -> Incident:
 
 
 def _with_root_cause(incident: Incident, group: Group) -> Incident:
-    """Set the subject, the kind, the cause and the output of an incident."""
+    """Return the incident as attributed to its root cause. Its `subject` is the service to blame, or "" for several."""
     causes = roots(group.faults)
     if group.storms or incident.kind is IncidentKind.STORM:
         storm = replace(incident, kind=IncidentKind.STORM)

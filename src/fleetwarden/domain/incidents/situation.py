@@ -121,7 +121,10 @@ class Situation(Record):
 
     @property
     def obstacle(self) -> Block | None:
-        """The block of the repair, or None if that block needs no person or is out of date."""
+        """What keeps the reconciler from repairing the service, if a person may have to act on that; else None.
+
+        Examples are a pending approval, a freeze, and the backoff after restarts that have not helped.
+        """
         block = self.block
         if block is None or not block.info.needs_person:
             return None

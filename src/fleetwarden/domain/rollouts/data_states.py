@@ -91,12 +91,13 @@ def _following_restore(rollout: Rollout, others: DataState) -> Rollout:
 
 def _after_start_by_hand(rollout: Rollout, data: Data) -> Rollout:
     """Mark the data as RESUMED if somebody has started an old replica since the snapshot, which lacks its writes."""
-    is_past_copy = Task.COPY in rollout.tasks or not data.runs  # a member without tasks has no data to copy
+    replica, has_own_data = data.started, bool(data.runs)
+    is_past_copy = Task.COPY in rollout.tasks or not has_own_data
     started_by_rollout = Verb.START_ALL in rollout.begun_at
-    started_by_hand = data.started and is_past_copy and not started_by_rollout
+    started_by_hand = bool(replica) and is_past_copy and not started_by_rollout
     if rollout.data not in _WITHOUT_WRITES or not started_by_hand:
         return rollout
-    note = f"{data.started} was started after the copy, so its data is not restored unasked"
+    note = f"{replica} was started after the copy, so its data is not restored unasked"
     return noted(with_data(rollout, DataState.RESUMED), note)
 
 

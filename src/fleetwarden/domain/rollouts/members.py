@@ -59,10 +59,10 @@ class Progress(Record):
 
     @property
     def shared_data(self) -> DataState:
-        """The member's data state, reduced to the states in `_SHARED`, which the other members have to follow.
+        """What this member has done to the application's data, as the other members need to know it.
 
-        A rollback reports RESTORING from the start of its restore on, and UNCHANGED before. A deploy reports how far it
-        has changed the data, and taking a snapshot is no change.
+        Each stopped member raises its own data state to the furthest of these. Taking a snapshot changes no data, and
+        neither does a rollback before its restore, so both report UNCHANGED.
         """
         rollout = self.rollout
         if rollout is None:

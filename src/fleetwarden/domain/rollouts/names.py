@@ -165,9 +165,10 @@ def _name(reference: Reference, label: str, digest: str) -> str:
 
 
 def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names]) -> Names:
-    """Return the names for a text about several services. `names` has each service's names.
+    """Merge the short display names of several services' versions, for one text about all those services.
 
-    The names of the service `subject` take precedence. A version that the others name differently is left in full.
+    `names` has the display names by service. If two services display one version differently, the service `subject`
+    decides; if it is neither of them, the text shows that version's full reference.
     """
     merged: dict[str, str] = {}
     for service in services:

@@ -340,8 +340,8 @@ def _new_owner(history: History, revision: Revision, at: Micros, *, external: bo
 
 
 def _seen_running(release: Release, revision: Revision, running: Running, at: Micros) -> Release:
-    """Return the release with what an observation shows of its revision."""
-    # The target of a rollback has proved itself, so it need not be the only revision.
+    """Record that the release runs, when it became ready, and how the observation identifies its image."""
+    # A release is ready once it is healthy and the only revision. A rollback's target has proved itself before.
     ready = running.healthy if release.origin is Origin.ROLLBACK else running.complete
     failed_at = 0 if release.failure is None else release.failure.at
     was_ready_since_failure = (release.ready_at or 0) > failed_at  # or at all, if the release has not failed

@@ -264,12 +264,12 @@ class Release(Record, omit_defaults=True):
     def may_be_kept(self) -> bool:
         """Whether this is a failed release that will be kept if it passes another watch.
 
-        A release that was aborted, or whose application has gone back, is kept only if a person has accepted it, or if
-        the member that failed has recovered.
+        A release that failed by itself may be kept. Passing is not enough if a person has aborted the release, or if
+        another member of its application has gone back.
         """
         if self.phase is not Phase.FAILED:
             return False
-        if self.accepted or self.peers is Peers.KEPT:
+        if self.accepted or self.peers is Peers.KEPT:  # a person wants it, or the member that failed has been kept
             return True
         return not self.left_alone and self.cause not in (FailureCause.ABORTED, FailureCause.TOGETHER)
 

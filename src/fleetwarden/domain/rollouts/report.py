@@ -66,7 +66,7 @@ def failure_report(rollout: Rollout | None, outcome: Outcome) -> str:
 
 
 def success_report(headline: str, rollout: Rollout) -> str:
-    """Extend the headline of a successful rollout with what came before its replicas, and with its notes."""
+    """Extend the headline of a successful rollout with its backup, snapshot and jobs, and with its notes."""
     if precautions := _precautions(rollout):
         headline = f"{headline}, after {listed(precautions)}"
     return prose(headline, "" if rollout.replaced else "no replica had to be replaced", *rollout.notes)

@@ -70,7 +70,8 @@ def _lacks_fix(history: History, other: History) -> bool:
 def _went_back_without(history: History, other: History) -> bool:
     """Whether this service has rolled back to a release of their application that the other member does not run.
 
-    A member that has since deployed a later release of its own does not count.
+    A member's *part* of an application's release is its own deploy in that release. A member that has since deployed
+    a later release of its own does not count.
     """
     ours, theirs = history.current, other.current
     if ours is None or theirs is None or history.rolling or other.rolling or not ours.is_rollback:
@@ -79,7 +80,7 @@ def _went_back_without(history: History, other: History) -> bool:
     if their_part is None:
         return False
     runs_its_part = their_part.revision.version in (theirs.revision.version, other.pinned(theirs.revision.version))
-    has_moved_on = not theirs.is_rollback and theirs.number >= their_part.number
+    has_moved_on = not theirs.is_rollback and theirs.number >= their_part.number  # releases are numbered in order
     return not runs_its_part and not has_moved_on
 
 
