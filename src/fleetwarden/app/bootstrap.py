@@ -87,7 +87,7 @@ from fleetwarden.controllers.maintenance.expiry import CADENCE as EXPIRY
 from fleetwarden.controllers.maintenance.expiry import Expiry
 from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
 from fleetwarden.controllers.maintenance.sealer import Sealer
-from fleetwarden.controllers.observation.capture import CaptureCollector
+from fleetwarden.controllers.observation.capture import PATIENCE_S, CaptureCollector
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
@@ -191,7 +191,8 @@ class Plane:
         kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
         watching = [*kept, *put.observers] if observers is None else observers
         sources = (*built.evidence, *watching, *served.values())
-        self._capturing = CaptureCollector(substrates.evidence_of(sources, None if self._by_hand else self.clock))
+        evidence = partial(substrates.evidence_of, sources, None if self._by_hand else self.clock)
+        self._capturing = CaptureCollector(evidence(), evidence(PATIENCE_S))
         self.sightings = ObservationCollector(
             self.store,
             [observer if self._by_hand else DeadlineObserver(self.clock, observer) for observer in watching],

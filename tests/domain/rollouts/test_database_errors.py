@@ -15,6 +15,8 @@ from fleetwarden.domain.rollouts.database_errors import shows_database_outage
         "ConnectionRefusedError: [Errno 111] Connect call failed ('172.18.0.2', 5432)",
         "Error: connect ECONNREFUSED 172.18.0.2:5432",
         "dial tcp: lookup db on 127.0.0.11:53: no such host",
+        "dial tcp: lookup db on 127.0.0.11:53: server misbehaving",
+        "error communicating with database: failed to lookup address information: Try again",
         "PSQLException: Connection to db:5432 refused. Check that the hostname and port are correct",
         "(2006, 'MySQL server has gone away')",
         "(2002, \"Can't connect to server on 'db' (115)\")",

@@ -84,6 +84,7 @@ ASKS = {
     ApprovalCause.OWNED_BY_OTHER_TOOL: facts(EXTERNAL),
     ApprovalCause.SERVES_BESIDE_FAILED_MEMBER: facts(failed(FailureCause.TOGETHER), UP, members=SHOP),
     ApprovalCause.DATABASE_ERROR: facts(database_error=True),
+    ApprovalCause.OUTPUT_UNREAD: facts(output_unread=True),
     ApprovalCause.SERVES_AFTER_ONE_CRASH: facts(failed(), SERVES_AGAIN),
 }
 SHARED = replace(SHOP, approvals=(OpenApproval(id="A-1"),))

@@ -5,6 +5,8 @@ from unittest.mock import patch
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
+from fleetwarden.domain.errors import Retryable
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.simulated.compose import Compose
 from tests.histories.guarantees.simulated.world import SimulatedWorld
@@ -52,11 +54,19 @@ def test_a_release_that_keeps_crashing_on_a_wrong_database_host_fails(database_i
         world.wait(240)
         if not database_is_checked:
             [page] = [each["text"] for _, each in world.messages if each["severity"] == "critical"]
-            assert all(words in page for words in ("crash loop", "could not translate host name")), page
+            assert all(words in page for words in ("crash loop", "could not translate host name", "A-1")), page
             assert builds(world) == []
             grant(world)
             world.wait(120)
         assert builds(world) == [1]
+
+
+def test_output_that_cannot_be_read_in_time_rules_out_no_database_outage():
+    story = Story(COMPOSE, (replace(DB, probed_by=""), APP), (Event(3, "release", "web", 0, "crash"),))
+    with patch.object(Capture, "containers", side_effect=Retryable("too slow")), SimulatedWorld(story) as world:
+        world.start().begin(story.events[0], Build(2, "crash"))
+        world.wait(240)
+        assert (builds(world), "its output could not be read" in str(world.get("/approvals"))) == ([], True)
 
 
 def test_a_rollback_that_has_begun_its_restore_refuses_an_abort_and_succeeds():

@@ -117,7 +117,7 @@ def _tidy(keeper: ImageKeeper, verified: Service) -> None:
         raise Retryable("its substrate has not finished")
 
 
-def evidence_of(parts: Iterable[object], clock: Clock | None) -> dict[str, EvidenceSource]:
-    """Return the parts that are evidence sources, by substrate, wrapped in a timeout if `clock` is given."""
+def evidence_of(parts: Iterable[object], clock: Clock | None, bound_s: float = 1.0) -> dict[str, EvidenceSource]:
+    """Return the parts that are evidence sources, by substrate. If `clock` is given, they time out after `bound_s`."""
     found = [part for part in parts if isinstance(part, EvidenceSource)]
-    return {source.substrate: source if clock is None else DeadlineEvidence(clock, source) for source in found}
+    return {each.substrate: each if clock is None else DeadlineEvidence(clock, each, bound_s=bound_s) for each in found}

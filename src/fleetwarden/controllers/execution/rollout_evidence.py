@@ -172,7 +172,8 @@ class RolloutEvidence:
     def _blames_database(self, service: Service, view: View, suspects: Collection[str]) -> bool:
         """Whether an outage of the database, and not the release, may be why the replicas in `suspects` fail.
 
-        That is so if their output says that the database is unavailable, and no health check shows it to be healthy.
+        That is so if their output says that the database is unavailable, or could not be read in time, and no health
+        check shows the database to be healthy.
         """
         needs_volume = view.needs_volume or self.needs_volume(service)
         # Only a service with data has a start allowance.
@@ -180,7 +181,7 @@ class RolloutEvidence:
         if not has_data:
             return False
         output = self._captures.lines_of(service, frozenset(suspects))
-        if not shows_database_outage(output):
+        if output is not None and not shows_database_outage(output):
             return False
         dependencies = all_dependencies(service, self._configuration.current().last_good_fleet.services)
         if not dependencies:  # the database is not declared, so nothing shows its health

@@ -13,14 +13,14 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, OutboxRecord
-from fleetwarden.domain.errors import FleetError, Refused
+from fleetwarden.domain.errors import FleetError, Refused, Retryable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
 from fleetwarden.domain.redaction import redact, redacted_tail
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["CAPTURED", "KEPT_FOR", "CaptureCollector", "keep", "prune"]
+__all__ = ["CAPTURED", "KEPT_FOR", "PATIENCE_S", "CaptureCollector", "keep", "prune"]
 
 log = structlog.get_logger(__name__)
 CAPTURED = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})
@@ -28,14 +28,21 @@ LINES_MAX = 100  # of one replica
 BYTES_MAX = 16 * 1024  # of one replica
 TOTAL_BYTES_MAX = 96 * 1024  # for all replicas; at most twice this as JSON
 INSTANCES_MAX = 32
+PATIENCE_S = 10.0  # for a read that a decision depends on
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
 
 
 class CaptureCollector:
-    """Captures evidence from the substrates that have a source."""
+    """Captures evidence from the substrates that have a source.
 
-    def __init__(self, sources: Mapping[str, EvidenceSource]) -> None:
+    A capture must not delay an action, so `sources` time out soon. `patient_sources` serve the reads that decide.
+    """
+
+    def __init__(
+        self, sources: Mapping[str, EvidenceSource], patient_sources: Mapping[str, EvidenceSource] | None = None
+    ) -> None:
         self._sources = dict(sources)
+        self._patient_sources = dict(patient_sources or sources)
 
     def before(self, record: OutboxRecord, service: Service | None) -> Mapping[str, JsonValue] | None:
         """Capture the action's target, or return None if the action is not destructive. Never raises."""
@@ -53,10 +60,24 @@ class CaptureCollector:
         )
         return instances
 
-    def lines_of(self, service: Service, replicas: frozenset[str]) -> list[str]:
-        """The last output of those replicas that can be read. Never raises."""
-        found = (self._capture(service, replicas) if replicas else None) or {}
-        return [line for instance in found.get("instances", ()) for line in instance["lines"]]
+    def lines_of(self, service: Service, replicas: frozenset[str]) -> list[str] | None:
+        """Return the last output of these replicas for a decision. Never raises.
+
+        The result is None if the read has failed for now, as on an engine that is too slow. Output that can never be
+        read, as with some logging drivers, counts as empty.
+        """
+        source = self._patient_sources.get(service.substrate)
+        if source is None or not replicas:
+            return []
+        try:
+            found = source.capture(service, replicas, lines_max=LINES_MAX, bytes_max=BYTES_MAX)
+        except Retryable as error:
+            log.warning("output not read", service=service.name, error=str(error))
+            return None
+        except Exception as error:  # noqa: BLE001 - a refusal, or third-party code
+            log.warning("output not readable", service=service.name, error=str(error))
+            return []
+        return [line for instance in _body(service, found)["instances"] for line in instance["lines"]]
 
     def _capture(self, service: Service, only: frozenset[str] | None) -> Mapping[str, JsonValue] | None:
         source = self._sources.get(service.substrate)

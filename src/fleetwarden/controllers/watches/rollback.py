@@ -109,14 +109,16 @@ class RollbackFollowUp:
     ) -> Facts:
         """Return the facts for the decision. `request_to` builds the request that policy is asked about."""
         has_data = may_hold_data(service, seen, needs_volume=self._observations.allowances.needs_volume(service))
-        database_error = has_data and shows_database_outage(self._output(release, service, seen))
-        database_healthy = database_error and self._database_is_healthy(service)
+        output = self._output(release, service, seen) if has_data else []
+        database_error = output is not None and shows_database_outage(output)
+        database_healthy = (database_error or output is None) and self._database_is_healthy(service)
 
         def read(tx: Tx) -> Facts:
             facts = replace(
                 rollback_facts(tx, tx.releases.of(service.name), release, service, seen),
                 may_hold_data=has_data,
                 database_error=database_error,
+                output_unread=output is None,
                 database_healthy=database_healthy,
             )
             target = find_target(facts)
@@ -128,8 +130,8 @@ class RollbackFollowUp:
 
         return self._store.read(read)
 
-    def _output(self, release: Release, service: Service, seen: ObservedService) -> list[str]:
-        """Return the last lines that the release's replicas have printed, or none if it was halted or aborted."""
+    def _output(self, release: Release, service: Service, seen: ObservedService) -> list[str] | None:
+        """Return the last lines of the release's replicas, as `lines_of` does. A halted or aborted release has none."""
         if release.halted or release.cause is FailureCause.ABORTED:
             return []
         replicas = frozenset(each.id for each in seen.instances if each.version == release.revision.version)

@@ -162,7 +162,8 @@ def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
         steps.append(remedies.clear_quarantine(name, release.revision.version))
     took_snapshot = bool(release.stopped_at)  # `unrestored` then says what the restore has left undone
     state_of_data = release.unrestored if took_snapshot else ""
-    text = prose("Its health check may pass although it does not work", state_of_data)
+    caution = "Its health check may pass although it does not work" if situation.seen.ready else ""
+    text = prose(caution, state_of_data)
     return _person(text, *steps, remedies.inspect(name))
 
 
@@ -229,7 +230,7 @@ def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
     if database_was_down:
         first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
         text = "Its output shows a database outage, and the earlier revision may not fit its data"
-        return _person(text, first, *steps)
+        return _person(prose(text, f"approval {situation.useful_approvals[0].id} goes back anyway"), first, *steps)
     if _is_on_probation(situation):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
         state = "serves" if situation.seen.ready else "is starting"

@@ -27,6 +27,7 @@ _DATABASE = re.compile(
 _NO_ANSWER = re.compile(
     r"(?i)connection refused|ECONNREFUSED|\d refused|connect(ion)? (timed out|timeout|call failed)|i/o timeout|no route"
     r"|getaddrinfo E|failure in name resolution|name or service not known|no such host|UnknownHostException"
+    r"|\blookup \S+ on |server misbehaving|no such device or address|failed to lookup address|name does not resolve"
 )
 _LOOPBACK = re.compile(r"localhost|127\.0\.0\.1\b|::1\b")
 

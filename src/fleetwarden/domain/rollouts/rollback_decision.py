@@ -95,6 +95,7 @@ class Facts(Record):
     members: Members = Members()
     may_hold_data: bool = False
     database_error: bool = False  # the release's output shows that a database was unavailable
+    output_unread: bool = False  # the release's output could not be read in time
     database_healthy: bool = False  # the declared database passes a health check
     policy: PolicyAnswer = PolicyAnswer.ALLOWS
 
@@ -131,6 +132,7 @@ class ApprovalCause(Enum):
     OWNED_BY_OTHER_TOOL = auto()
     SERVES_BESIDE_FAILED_MEMBER = auto()
     DATABASE_ERROR = auto()
+    OUTPUT_UNREAD = auto()
     SERVES_AFTER_ONE_CRASH = auto()
 
 
@@ -346,6 +348,13 @@ def _database_error(facts: Facts) -> str:
     return f"its output shows that its database was unavailable, and {_MAY_NOT_FIT}"
 
 
+def _output_unread(facts: Facts) -> str:
+    """Ask if nothing rules out that an outage of the database has failed the release."""
+    if not facts.output_unread or facts.database_healthy:
+        return ""
+    return f"its output could not be read to rule out a database outage, and {_MAY_NOT_FIT}"
+
+
 def _serves_after_one_crash(facts: Facts) -> str:
     """Require approval if the release has crashed only once, and is healthy again."""
     if not (_is_spared_one_crash(facts) and is_healthy(facts.seen)):
@@ -370,6 +379,7 @@ APPROVAL_RULES: tuple[tuple[ApprovalCause, frozenset[DataEffect], Callable[[Fact
     (ApprovalCause.OWNED_BY_OTHER_TOOL, _NO_RESTORE, _owned_by_other_tool),
     (ApprovalCause.SERVES_BESIDE_FAILED_MEMBER, _KEEPS, _serves_beside_failed_member),
     (ApprovalCause.DATABASE_ERROR, _KEEPS, _database_error),
+    (ApprovalCause.OUTPUT_UNREAD, _KEEPS, _output_unread),
     (ApprovalCause.SERVES_AFTER_ONE_CRASH, _KEEPS, _serves_after_one_crash),
 )
 
