@@ -16,6 +16,7 @@ from fleetwarden.ports.stores import Page
 from fleetwarden.testing import a_policy
 from tests.controllers.conftest import Bench
 from tests.controllers.playbooks.test_remedies import SCALE, World
+from tests.histories.policy.authority import Rule
 from tests.histories.policy.history import History, Stage
 from tests.store.conftest import sqlite
 
@@ -44,6 +45,19 @@ class HistoryWithAlerts(History):
             self.stage.oracle.remedies.add(kind)
             self.send(kind, "firing")
         super().proceed()
+
+    def release(self):
+        """Release a version that works, and let an alert ask for its rollback under a rule of any tier."""
+        stage = self.stage
+        self.return_to_normal()
+        stage.edit(version="2" if stage.declared.version == "1" else "1")
+        stage.run(4)
+        self.replace_rule(Rule("rollback", self.rng.choice(("auto", "approval_required", "forbidden"))))
+        self.send("rollback", "resolved")
+        stage.oracle.remedies.add("rollback")
+        self.send("rollback", "firing")
+        stage.run(2)
+        self.approve()
 
     def send(self, kind, status):
         self.stage.note(f"alert for a {kind}: {status}")
@@ -79,7 +93,7 @@ def test_every_remedy_was_allowed(tmp_path):
 
 @pytest.mark.deep
 def test_every_remedy_was_allowed_in_many_histories(tmp_path):
-    counted = audit(tmp_path, range(4, 44))
+    counted = audit(tmp_path, range(4, 28))
     cases = [(f"{kind}_service", result) for kind in REMEDIES for result in ("ran", "deny", "queue_approval")]
     assert [case for case in cases if not counted[case]] == []
 

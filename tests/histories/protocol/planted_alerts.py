@@ -14,7 +14,7 @@ from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.events.matching import EventMatcher
 from fleetwarden.controllers.events.queue import IngestQueue, Ticket
 from fleetwarden.controllers.observation import circuit_breaker
-from fleetwarden.controllers.playbooks import runner
+from fleetwarden.controllers.playbooks import notices, runner
 from fleetwarden.controllers.playbooks import steps as playbooks_steps
 from fleetwarden.controllers.playbooks.runs import PlaybookRun, StepOutcome
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
@@ -306,8 +306,7 @@ class AlertsPageInAStorm(OnAlerts):
     bias: ClassVar[Mapping[str, Any]] = {**STORMY, "event_age_s": 60}
 
     def into(self, history: History) -> None:
-        for owner in (runner, playbooks_steps):
-            self.replace(owner, "severity_in", lambda _, severity, __: severity)
+        self.replace(notices, "severity_in", lambda _, severity, __: severity)
 
 
 class StormNeverOpens(OnAlerts):

@@ -190,3 +190,12 @@ def test_many_rows_are_numbered_above_an_epochs_floor(sqlite: Any) -> None:
     second = put(store, firing(9))
     assert [receipt.seq for receipt in (*first, *second)] == [501, 502, 503, 504]
     assert [receipt.work_seq for receipt in (*first, *second)] == [701, 702, 703, 704]
+
+
+def test_unmatched_and_answered_events_are_found_newest_first(store: Store) -> None:
+    events = [an_event(fingerprint=name, service=None if name in "ab" else "web") for name in "abcd"]
+    seqs = [receipt.seq for receipt in store.transact("events", lambda tx: tx.events.put(events))]
+    store.transact("triage", lambda tx: tx.events.append_log(seqs[2], {"answered_by": "mine"}))
+    store.transact("triage", lambda tx: tx.events.append_log(seqs[3], {"outcome": "triaged"}))
+    assert [each.seq for each in store.read(lambda tx: tx.events.unmatched(0, limit=9))] == [seqs[1], seqs[0]]
+    assert [each.playbook for each in store.read(lambda tx: tx.events.answered(limit=9))] == ["mine"]
