@@ -83,7 +83,7 @@ def step_taken_twice(tale: Tale) -> None:
 
 
 def never_ended(tale: Tale) -> None:
-    tale.log.pop()
+    tale.log[:] = [line for line in tale.log if line["kind"] not in ("end", "still_firing")]
 
 
 def second_record(tale: Tale) -> None:
@@ -164,12 +164,27 @@ def told_again_and_again(tale: Tale) -> None:
     tale.facts.told.extend([tale.facts.told[-1]] * 2)
 
 
+def remedy_repeated(tale: Tale) -> None:
+    tale.again("outbox", seq=90)
+
+
+def minimum_doubled(tale: Tale) -> None:
+    tale.again("service_overrides", seq=90)
+
+
+def helped_although_firing(tale: Tale) -> None:
+    tale.rows("events")[0]["remediation_status"] = "succeeded"
+
+
 FAULTS: dict[Plant, tuple[str, str]] = {
     second_row: ("alert", "each_alert_is_answered_once"),
     step_taken_twice: ("alert", "each_alert_is_answered_once"),
     never_ended: ("alert", "each_alert_is_answered_once"),
     second_record: ("alert", "each_alert_is_answered_once"),
     second_restart: ("alert", "one_restart_answers_one_loss"),
+    remedy_repeated: ("restart remedy", "one_firing_has_one_remedy"),
+    minimum_doubled: ("scale remedy", "one_firing_has_one_remedy"),
+    helped_although_firing: ("restart remedy", "one_firing_has_one_remedy"),
     window_begun_anew: ("alert", "a_window_never_moves"),
     window_moved_by_the_death: ("alert", "a_window_never_moves"),
     called_well_too_early: ("alert", "a_window_never_moves"),
