@@ -112,7 +112,7 @@ def test_repeated_drift_is_notified_and_stops_scaling_down_but_not_up(bench):
         world.round()
         assert world.count() == 4
     assert "autoscaling continues" in "".join(bench.notices())
-    assert "and so does scaling up" in "".join(bench.notices())
+    assert "only scales up for now" in "".join(bench.notices())
     world.load(1)
     for _ in range(5):
         world.round()

@@ -230,7 +230,7 @@ def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
     if database_was_down:
         first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
         text = "Its output shows a database outage, and the earlier revision may not fit its data"
-        return _person(prose(text, f"approval {situation.useful_approvals[0].id} goes back anyway"), first, *steps)
+        return _person(prose(text, f"to go back anyway, grant {situation.useful_approvals[0].id}"), first, *steps)
     if _is_on_probation(situation):
         first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
         state = "serves" if situation.seen.ready else "is starting"

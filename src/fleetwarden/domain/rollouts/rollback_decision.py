@@ -42,7 +42,7 @@ __all__ = [
 ]
 
 RESTART_S = 60.0  # the least time for a release to serve again after one crash
-_MAY_NOT_FIT = "the earlier one may not work with its data"
+_MAY_NOT_FIT = "the earlier revision may not work with its data"
 
 
 class DataEffect(Enum):
