@@ -42,6 +42,7 @@ class Exporter:
 
     def __init__(self) -> None:
         self.values: dict[tuple[str, str], float] = {}
+        self.more: Callable[[], list[str]] = list  # returns further lines at each scrape
         self.measured_s_ago: float | None = None  # else each sample is dated by its scrape
         exporter = self
 
@@ -53,7 +54,7 @@ class Exporter:
                     f'{name}{{service="{service}"}} {value}{dated}'
                     for (name, service), value in exporter.values.items()
                 ]
-                body = ("\n".join(lines) + "\n").encode()
+                body = ("\n".join([*lines, *exporter.more()]) + "\n").encode()
                 self.send_response(200)
                 self.send_header("Content-Type", "text/plain")
                 self.end_headers()
