@@ -168,7 +168,7 @@ class Restore(Record):
 
 
 _RESTORE_BEGUN = (DataState.RESTORING, DataState.RESTORED, DataState.ACCEPTED)
-_WRITTEN_SINCE_COPY = (DataState.RESUMED, DataState.IN_USE, DataState.OVERRULED)
+_WRITTEN_SINCE_COPY = (DataState.RESUMED, DataState.IN_USE)
 
 
 class Rollout(Record):
@@ -281,11 +281,9 @@ class Rollout(Record):
     def keeps_writes(self) -> bool:
         """Whether a replica may have written to the data during this rollout, so that a halt cannot undo everything.
 
-        A release knows that from its data state. Any other rollout assumes it once a replica is replaced.
+        That is assumed once a replica is replaced. A release may know it earlier from its data state.
         """
-        if self.release:
-            return self.data in _WRITTEN_SINCE_COPY
-        return bool(self.replaced)
+        return bool(self.replaced) or (self.release and self.data in _WRITTEN_SINCE_COPY)
 
     @property
     def has_begun_restore(self) -> bool:
@@ -314,7 +312,7 @@ class Rollout(Record):
         if not snapshot_covers_all_data:
             return True
         # The snapshot undoes the job, unless the snapshot is gone, or restoring it would lose later writes.
-        return self.data is DataState.NOT_RESTORED or self.keeps_writes
+        return self.data in (DataState.NOT_RESTORED, DataState.OVERRULED) or self.keeps_writes
 
     @property
     def needs_person(self) -> bool:

@@ -54,6 +54,7 @@ def case(observed, **fields):
 ROWS = [
     ("observe_only", case(CRASHED, service={"mode": Mode.OBSERVE}), "person", "", "logs"),
     ("missing_data", case(seen(DOWN, replica={"lacks_data": True})), "person", "", "explain"),
+    ("stalled_rollout", case(SLOW, rollout=rollout(RolloutState.ENDING)), "plane", "Its halted", "rollout status"),
     (
         "stalled_rollout",
         case(CRASHED, rollout=rollout(RolloutState.RESTORE_STALLED)),

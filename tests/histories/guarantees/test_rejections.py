@@ -74,7 +74,7 @@ def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(a
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name) if run.ready] == [1, 1]
     for expected in (
         "updated. The stop before its restore",
-        "0 of 1 ready. The restore of its data has stalled. The stop",
+        "failing with it (queue). The restore of its data has stalled. The stop",
     ):
         assert sum(expected in each for each in texts) == 1, texts
     assert any(note in each for each in texts), texts

@@ -123,6 +123,8 @@ def _stalled_rollout(fault: Fault, situation: Situation) -> Advice | None:
             return _person(f"Its deploy waits, because {detail}", remedies.promote(name), remedies.inspect(name))
         case RolloutState.STOPPED if situation.running is None:
             return _person(f"It is stopped for its update, and {detail}", remedies.abort(name), remedies.inspect(name))
+        case RolloutState.ENDING if situation.running is None and detail:  # it waits for another member
+            return _plane(f"Its halted rollout keeps it stopped: {detail}", remedies.follow_rollout(name))
         case _:
             return None
 

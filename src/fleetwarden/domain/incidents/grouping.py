@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.model import Fault, Incident
+from fleetwarden.domain.incidents.model import Fault, Handler, Incident
 from fleetwarden.domain.incidents.remedies import decision_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, group_scope
@@ -53,10 +53,10 @@ def roots(faults: Sequence[Fault]) -> list[Fault]:
     return [fault for fault in independent if not fault.application or representatives[fault.application] is fault]
 
 
-def _need_for_person(fault: Fault) -> tuple[bool, bool, bool]:
+def _need_for_person(fault: Fault) -> tuple[bool, ...]:
     """Return a sort key for how much a fault needs a person. A higher key means a greater need."""
     awaits_decision, has_steps, is_down = bool(decision_key(fault.steps)), bool(fault.steps), not fault.ready
-    return awaits_decision, has_steps, is_down
+    return awaits_decision, fault.handler is Handler.PERSON, has_steps, is_down
 
 
 class _Sets:

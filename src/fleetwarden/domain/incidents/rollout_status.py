@@ -46,7 +46,7 @@ def status_of(rollout: Rollout) -> RolloutStatus:
     elif rollout.unconfirmed:
         state, detail = RolloutState.UNCONFIRMED, rollout.unconfirmed[0]
     elif rollout.halt is not None:
-        state, detail = RolloutState.ENDING, ""
+        state, detail = RolloutState.ENDING, (wait_text if rollout.stopped else "")
     elif rollout.release and rollout.stopped and rollout.wait is not None:
         state, detail = RolloutState.STOPPED, wait_text
     else:
