@@ -163,13 +163,7 @@ class Plane:
         if store is not None:
             require_capabilities(store)  # a store opened here has already been tested
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
-        if isinstance(self.configuration, ConfigurationFolder):
-            try:
-                restore_last_good(self.configuration, self.store, str(settings.fleet_registry_path.absolute()))
-            except Misconfigured:
-                if store is None:
-                    self.store.close()
-                raise
+        self._restore_configuration(owns_store=store is None)
         self._mark = HighWaterMark(settings) if store is None else None
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
@@ -205,6 +199,17 @@ class Plane:
         self._build_controllers()
         self._build_views()
         self._build_operations()
+
+    def _restore_configuration(self, *, owns_store: bool) -> None:
+        """Fall back to the last good configuration if the files are invalid."""
+        if not isinstance(self.configuration, ConfigurationFolder):
+            return
+        try:
+            restore_last_good(self.configuration, self.store, str(self.settings.fleet_registry_path.absolute()))
+        except Misconfigured:
+            if owns_store:
+                self.store.close()
+            raise
 
     def _join_cluster(self) -> None:
         self.neighbours = cluster_peers_of(
