@@ -154,6 +154,20 @@ def test_a_restart_that_does_not_help_is_reported_once_and_not_repeated_for_the_
     assert world.remedies() == [Kind.RESTART] * 2
 
 
+def test_a_restart_is_not_repeated_for_an_alert_that_soon_returns_with_the_new_pod(world):
+    world.fire(RESTART)
+    world.resolve()
+    world.wait(60)
+    relapse = world.fire(RESTART, fingerprint="new pod")
+    world.wait(3600)
+    assert (world.status(relapse), world.remedies()) == ("failed", [Kind.RESTART])
+    [text] = [text for severity, text in reports(world.ward) if severity == "critical"]
+    assert "the alert is back within 15 min" in text
+    world.resolve(fingerprint="new pod")
+    world.fire(RESTART)
+    assert world.remedies() == [Kind.RESTART] * 2
+
+
 def test_a_remedy_has_not_helped_while_the_alert_fires_for_another_pod(world):
     seq = world.fire(RESTART)
     world.fire(RESTART, fingerprint="other")

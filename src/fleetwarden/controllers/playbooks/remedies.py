@@ -35,6 +35,7 @@ __all__ = ["RemedyRequests", "already_remedied", "not_possible"]
 
 DECISIONS_READ = 50
 FOUND_WITHIN: Micros = 60 * SECOND  # the plane may see another tool's release only after the alert about it
+RESTART_MUST_LAST_MIN = 15
 _PRESSURE = "its alert reports a lack of resources, which this action may hide or make worse"
 
 
@@ -141,8 +142,8 @@ def _suspect(
     return release
 
 
-def already_remedied(tx: Tx, run: PlaybookRun, kind: str) -> End | None:
-    """Return the end of this run if its playbook has requested the remedy for an alert of the same firing."""
+def already_remedied(tx: Tx, run: PlaybookRun, kind: str) -> End | StepOutcome | None:
+    """Keep a playbook from repeating its remedy for the same firing, or a restart that did not last."""
     for decision in tx.decisions.list(Page(target=run.service, kind=kind, limit=DECISIONS_READ)):
         remedy = remedy_of(decision.request)
         if remedy is None or remedy.playbook != run.playbook or remedy.event == run.event.seq:
@@ -151,10 +152,23 @@ def already_remedied(tx: Tx, run: PlaybookRun, kind: str) -> End | None:
             earlier = tx.events.get(remedy.event)
         except NotFound:
             return None
+        if kind == Kind.RESTART and _is_relapse(earlier, run.event):
+            back = f"the alert is back within {RESTART_MUST_LAST_MIN} min of the restart for {earlier.id}"
+            return not_possible(f"{back}, so the restart is not repeated")
         if not _is_same_firing(tx, earlier, run.event):
             return None
         return End(status="repeat", reason=f"{earlier.id} has requested this remedy for the same firing")
     return None
+
+
+def _is_relapse(earlier: StoredEvent, event: StoredEvent) -> bool:
+    """Whether `event` arrived soon after the earlier alert's remedy had seemed to help.
+
+    A restart replaces pods and tasks, so their alerts resolve even if the cause remains.
+    """
+    if earlier.ended_at is None or not has_helped(earlier.remediation_log):
+        return False
+    return event.at < earlier.ended_at + RESTART_MUST_LAST_MIN * 60 * SECOND
 
 
 def _is_same_firing(tx: Tx, earlier: StoredEvent, event: StoredEvent) -> bool:

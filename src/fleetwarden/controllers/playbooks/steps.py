@@ -374,7 +374,7 @@ def _undeclared(name: str, configuration: Configuration) -> Wait | End:
     return End(status="left_alone", reason=f"{name} is no longer in the registry")
 
 
-def _needless(tx: Tx, run: PlaybookRun, step: PlaybookStep) -> End | None:
+def _needless(tx: Tx, run: PlaybookRun, step: PlaybookStep) -> End | StepOutcome | None:
     """Return the end of a run whose alert no longer fires, or whose firing has had its remedy."""
     return RESOLVED_FIRST if firing_with(tx, run.event) is None else already_remedied(tx, run, step.action)
 
