@@ -413,7 +413,9 @@ def _withdraw_unneeded(tx: Tx, waiting: Sequence[ActionApproval], allowed: Actio
         if account and old.digest != allowed.request_digest and callers.account_of_approval(tx, old) != account:
             continue
         if not _claimed(tx, old) and (DEFINITION not in old.request.params or applies_edits(allowed.request)):
-            withdraw(tx, old, f"no longer needed: {allowed.id} allows it without approval", None)
+            is_same = old.digest == allowed.request_digest
+            why = "allows it without approval" if is_same else "has allowed a newer request in its place"
+            withdraw(tx, old, f"no longer needed: {allowed.id} {why}", None)
 
 
 def _claimed(tx: Tx, approval: ActionApproval) -> bool:
