@@ -28,7 +28,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxStat
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.engine import Policy
 from fleetwarden.domain.registry.parser import read_fleet
-from fleetwarden.domain.signals.model import Aggregation, SampleFault
+from fleetwarden.domain.signals.model import Aggregation, Definition, SampleFault, SignalKind, SignalScope
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
@@ -527,6 +527,28 @@ def test_another_value_with_the_time_of_a_used_sample_is_a_replay(timed: Bench) 
         world.tick()
         codes.append(world.code())
     assert codes == ["stabilizing"] * 2 + ["skip_metrics"] + ["stabilizing"] * 2 + ["intent_accepted"]
+
+
+def test_a_query_whose_result_changes_between_scrapes_keeps_its_count_of_samples(timed: Bench) -> None:
+    world = Scaling(timed)
+    world.declared["q"] = Definition(
+        name="q",
+        kind=SignalKind.QUEUE,
+        unit="items",
+        scope=SignalScope.SERVICE,
+        aggregation=Aggregation.FLEET_TOTAL,
+        query="sum(rate(jobs_total[2m]))",
+        age_of="jobs_total",
+    )
+    timed.substrate.boot("web", 5)
+    codes, measured = [], 0
+    for value, newer in ((10, True), (10, True), (9, False), (10, True)):
+        measured = timed.clock.now() if newer else measured
+        world.signals.set("web", "q", value, observed_at=measured)
+        world.tick()
+        codes.append(world.code())
+    assert "skip_metrics" not in codes
+    assert codes.index("intent_accepted") == 3
 
 
 def test_no_sample_scales_twice(timed: Bench) -> None:

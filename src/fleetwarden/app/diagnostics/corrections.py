@@ -535,6 +535,13 @@ CORRECTIONS = (
         affects=lambda subject: subject.service.scaling is not None,
     ),
     Correction(
+        code="moving_query",
+        release="0.5.0",
+        wrong="a query result that changed between scrapes was rejected as a replay, which delayed a scale-down",
+        right="its first value stands until the next scrape",
+        affects=lambda subject: any(each.age_of for each in _signals(subject)),
+    ),
+    Correction(
         code="budget_shrink",
         release="0.5.0",
         wrong="a service did not shrink at all if its disruption budget forbade the needed count",

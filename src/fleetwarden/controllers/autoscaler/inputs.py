@@ -126,7 +126,7 @@ def collect_inputs(
         definition = declared(pair.service, pair.signal)
         reading = check(pair, answers.get(pair), definition, now, last)
         if isinstance(reading, Sample) and reading.observed_at == last and not memory.spent[number]:
-            reading = _repeated(reading, float(memory.last_value[number]))
+            reading = _repeated(reading, float(memory.last_value[number]), definition)
         if isinstance(reading, Sample) and definition is None:
             reading = _same_unit(reading, memory)
         warning = ""
@@ -289,10 +289,15 @@ def _unit(table: BlockTable, memory: TrackingState, number: int, sample: Sample,
     return sample, "" if memory.above_one[number] else looks_like_a_fraction(sample.unit, target, per_replica)
 
 
-def _repeated(sample: Sample, used: float) -> Reading:
-    """Accept a sample with the last used timestamp only if its value is also the same."""
+def _repeated(sample: Sample, used: float, definition: Definition | None) -> Reading:
+    """Treat a sample with the last used timestamp as the same sample, or as a replay if it contradicts that one.
+
+    The result of a query such as `rate()` changes between scrapes as its window moves. Its first value stands.
+    """
     if sample.value == used:
         return sample
+    if definition is not None and definition.age_of:
+        return msgspec.structs.replace(sample, value=used)
     return NoSample(
         service=sample.service,
         signal=sample.signal,
