@@ -159,11 +159,13 @@ def test_a_restart_is_not_repeated_for_an_alert_that_soon_returns_with_the_new_p
     world.resolve()
     world.wait(60)
     relapse = world.fire(RESTART, fingerprint="new pod")
+    world.fire(RESTART, fingerprint="other new pod")
     world.wait(3600)
     assert (world.status(relapse), world.remedies()) == ("failed", [Kind.RESTART])
     [text] = [text for severity, text in reports(world.ward) if severity == "critical"]
     assert "the alert is back within 15 min" in text
     world.resolve(fingerprint="new pod")
+    world.resolve(fingerprint="other new pod")
     world.fire(RESTART)
     assert world.remedies() == [Kind.RESTART] * 2
 

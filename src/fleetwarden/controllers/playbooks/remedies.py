@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.alerts import still_fires
+from fleetwarden.controllers.state.alerts import firing_before, still_fires
 from fleetwarden.controllers.state.applications import record_of
 from fleetwarden.controllers.state.remedies import count_obstacle
 from fleetwarden.controllers.watches.rollback import RollbackFollowUp, data_caveat
@@ -152,13 +152,23 @@ def already_remedied(tx: Tx, run: PlaybookRun, kind: str) -> End | StepOutcome |
             earlier = tx.events.get(remedy.event)
         except NotFound:
             return None
-        if kind == Kind.RESTART and _is_relapse(earlier, run.event):
-            back = f"the alert is back within {RESTART_MUST_LAST_MIN} min of the restart for {earlier.id}"
-            return not_possible(f"{back}, so the restart is not repeated")
+        if kind == Kind.RESTART and (relapse := _relapse(tx, run, earlier)) is not None:
+            return relapse
         if not _is_same_firing(tx, earlier, run.event):
             return None
         return End(status="repeat", reason=f"{earlier.id} has requested this remedy for the same firing")
     return None
+
+
+def _relapse(tx: Tx, run: PlaybookRun, earlier: StoredEvent) -> End | StepOutcome | None:
+    """Fail the run of the first alert that returns soon after a restart, and end the others of that firing."""
+    for other in firing_before(tx, run.event):
+        if _is_relapse(earlier, other):
+            return End(status="repeat", reason=f"{other.id} reports that the restart for {earlier.id} did not last")
+    if not _is_relapse(earlier, run.event):
+        return None
+    back = f"the alert is back within {RESTART_MUST_LAST_MIN} min of the restart for {earlier.id}"
+    return not_possible(f"{back}, so the restart is not repeated")
 
 
 def _is_relapse(earlier: StoredEvent, event: StoredEvent) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from fleetwarden.domain.events.model import Phase, StoredEvent
 from fleetwarden.ports.stores import Page, Tx
 
-__all__ = ["firing_with", "still_fires"]
+__all__ = ["firing_before", "firing_with", "still_fires"]
 
 READ_MAX = 200
 
@@ -28,6 +28,13 @@ def firing_with(tx: Tx, event: StoredEvent) -> StoredEvent | None:
     recent = tx.events.list(Page(target=event.event.service, state=Phase.FIRING, limit=READ_MAX))
     related = (other for other in recent if _is_related(event, other))
     return next((other for other in related if still_fires(tx, other)), None)
+
+
+def firing_before(tx: Tx, event: StoredEvent) -> list[StoredEvent]:
+    """Return the earlier events of the same service and playbook whose alerts still fire."""
+    recent = tx.events.list(Page(target=event.event.service, state=Phase.FIRING, limit=READ_MAX))
+    earlier = (other for other in recent if other.seq < event.seq and other.playbook == event.playbook)
+    return [other for other in earlier if still_fires(tx, other)]
 
 
 def _is_related(event: StoredEvent, other: StoredEvent) -> bool:
