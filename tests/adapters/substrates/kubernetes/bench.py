@@ -1,5 +1,7 @@
 """The Kubernetes substrate on a namespace of the real cluster."""
 
+import time
+
 from fleetwarden.adapters.substrates.kubernetes.provider import KubernetesProvider
 from fleetwarden.domain.actions import Kind
 from tests.adapters.substrates.conformance.benches import Bench
@@ -41,6 +43,8 @@ class ConformanceBench(KubernetesBench):
         return super().see(service)
 
     def call(self, kind, service, **options):
+        if kind == Kind.SCALE:
+            time.sleep(1)  # pods are ordered by start time, which Kubernetes gives in whole seconds
         return super().call(
             kind, service, **options | ({"version": V2} if kind in (Kind.DEPLOY, Kind.ROLLBACK) else {})
         )
