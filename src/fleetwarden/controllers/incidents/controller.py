@@ -6,7 +6,6 @@ neither repeats nor loses a notice.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from functools import partial
 
@@ -16,6 +15,7 @@ from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.incidents import lifecycle, notifying, summary
+from fleetwarden.domain.incidents.evidence import cause_and_output
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
 from fleetwarden.domain.notifications.kinds import REPORTS
@@ -29,8 +29,6 @@ CADENCE = "incidents"
 KEPT_FOR: Micros = 90 * 86_400 * SECOND
 KEPT_MAX = 2000
 NAMED_MAX = 50
-_EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
-_FATAL = re.compile(r"\bFATAL\b|^panic:|^[\w.]*(Error|Exception): ")
 
 
 class IncidentController:
@@ -113,22 +111,6 @@ def _resolve(tx: Tx, group: Group, now: Micros) -> None:
         _notify(tx, after, "info", f"Resolved: {after.title}")
 
 
-def _telling_line(incident: Incident) -> str:
-    """Return the line of output that best explains the failure: an exhausted resource, a fatal error, or the last."""
-    output = incident.output
-    if output is None:
-        return ""
-    newest_first = [line for line in reversed(output.lines) if line.strip()]
-    # If the replica has started again since its failure, the last line is from that start, so prefer a fatal error.
-    has_started_again = output.restarted or (incident.release is not None and not output.ended)
-    fatal = [line for line in newest_first if has_started_again and _FATAL.search(line)]
-    candidates = [*fatal, *newest_first]
-    for line in candidates:
-        if _EXHAUSTED.search(line):
-            return line
-    return candidates[0] if candidates else ""
-
-
 def _reported(tx: Tx, incident: Incident) -> Iterator[str]:
     """Yield the ids of the quarantines and actions that the incident's notice reports.
 
@@ -165,7 +147,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
     step = incident.steps[0] if incident.steps else None
     approval = step if step is not None and step.action is Remedy.APPROVE else None
     closed = incident.resolved_at is not None
-    cause, quoted_output = split_output(incident.cause)
+    cause, output = cause_and_output(incident)
     tx.journal.write(
         topic="notice",
         actor="incident",
@@ -182,7 +164,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
             "cause": "" if closed else cause,
-            "output": "" if closed else (quoted_output or _telling_line(incident)),
+            "output": "" if closed else output,
             "blocked_by": incident.blocked_by if approval is None else "",
             REPORTS: [] if closed else [*_reported(tx, incident), *incident.storms],
             "command": "" if step is None else step.command,

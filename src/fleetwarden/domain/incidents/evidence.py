@@ -1,0 +1,35 @@
+"""Choose what a message quotes to explain an incident."""
+
+from __future__ import annotations
+
+import re
+
+from fleetwarden.domain.incidents.model import Incident
+from fleetwarden.domain.redaction import split_output
+
+__all__ = ["cause_and_output"]
+
+_EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
+_FATAL = re.compile(r"\bFATAL\b|^panic:|^[\w.]*(Error|Exception): ")
+
+
+def cause_and_output(incident: Incident) -> tuple[str, str]:
+    """Return the cause that the plane has found, and the service's own words. Either may be ""."""
+    cause, quoted_output = split_output(incident.cause)
+    return cause, quoted_output or _telling_line(incident)
+
+
+def _telling_line(incident: Incident) -> str:
+    """Return the line of output that best explains the failure: an exhausted resource, a fatal error, or the last."""
+    output = incident.output
+    if output is None:
+        return ""
+    newest_first = [line for line in reversed(output.lines) if line.strip()]
+    # If the replica has started again since its failure, the last line is from that start, so prefer a fatal error.
+    has_started_again = output.restarted or (incident.release is not None and not output.ended)
+    fatal = [line for line in newest_first if has_started_again and _FATAL.search(line)]
+    candidates = [*fatal, *newest_first]
+    for line in candidates:
+        if _EXHAUSTED.search(line):
+            return line
+    return candidates[0] if candidates else ""
