@@ -76,7 +76,7 @@ class RunningImage(Record):
     built_at: int = 0
     unproven: bool = False
     problem: str = ""
-    version: str = ""  # its label, where the substrate shows that
+    version: str = ""  # its version label or what stands in for one, where the substrate shows that
 
 
 @lru_cache(maxsize=4_096)

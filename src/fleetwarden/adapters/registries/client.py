@@ -17,6 +17,7 @@ from fleetwarden.adapters.registries.listing import PAGES_MAX, VERSIONS_MAX, Tag
 from fleetwarden.adapters.registries.logins import Logins
 from fleetwarden.adapters.registries.session import RegistrySession
 from fleetwarden.domain.identifiers import Micros, instant
+from fleetwarden.domain.image_versions import version_variable
 from fleetwarden.domain.images import DIGEST, Reference, image_label, printable, version_label
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
@@ -59,6 +60,7 @@ class _Manifest(msgspec.Struct):
 
 class _Settings(msgspec.Struct, rename="pascal"):
     labels: dict[str, str] | None = None
+    env: list[str] | None = None
 
 
 class _Config(_Platform):
@@ -138,11 +140,13 @@ class RegistryClient:
                 if error.transient:
                     raise
         labels = {**((config.config and config.config.labels) or {}), **labels}
+        variables = (each.partition("=") for each in (config.config and config.config.env) or ())
         return Image(
             digest=digest,
             platforms=dict(sorted(platforms.items())),
             version=version_label(labels),
             source=image_label(labels, "source"),
+            variable=version_variable({name: value for name, _, value in variables}, repository.name),
             built_at=_built_at(config.created or ""),
         )
 

@@ -182,8 +182,8 @@ class UpdateController:
 
     def _request(self, follower: Follower, update: Update) -> ActionRequest:
         """Return the request that deploys the update's image."""
-        labels = " → ".join(dict.fromkeys(filter(None, (update.running_label, update.version_label))))
-        reason = f"a new image is available ({labels})" if update.version_label else "a new image is available"
+        labels = " → ".join(dict.fromkeys(filter(None, (update.running_label, update.available_label))))
+        reason = f"a new image is available ({labels})" if update.available_label else "a new image is available"
         reason += f"; {update.reason}" if update.reason and update.state is UpdateState.AVAILABLE else ""
         need = PlannedAction(kind=Kind.DEPLOY, params={"version": update.available}, reason=reason)
         request = request_for(

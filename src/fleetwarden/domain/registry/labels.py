@@ -10,12 +10,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.parsing.spellings import as_boolean, as_list
+from fleetwarden.domain.image_versions import is_link
+from fleetwarden.domain.parsing.spellings import as_boolean, as_list, unquoted
 from fleetwarden.domain.parsing.values import close
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.label_values import VALUE_MAX, ParseYaml, label_value
-from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.specs.follow import FollowBlock, Track
 
 __all__ = [
     "HEAL",
@@ -28,12 +31,15 @@ __all__ = [
     "name_patterns",
     "settings_among",
     "settings_from",
+    "with_plain_labels",
 ]
 
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
 SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
+NOTES = "notes"  # the link to the release notes
+_PLAIN = (NOTES,)  # labels that are no blocks of fleet.yml
 OF_SERVICE = ("follow", "scaling", "watch", "rollout")  # the others are keys of the substrate block
 _SHORT_FORMS = {"follow": "track", "snapshot": "paths"}  # by block: the key that a plain value sets
 _LABEL = re.compile(r"fleetwarden[./](.+)")
@@ -85,6 +91,8 @@ def settings_from(
     values: dict[str, JsonValue] = {}
     problems: dict[str, str] = {}
     for label, text in sorted(labels.items()):
+        if label in _PLAIN:
+            continue
         name = label.partition(".")[0]
         if problem := _put(values, label, text, parse) if name in SETTINGS else _unknown(name):
             problems.setdefault(name, problem)
@@ -100,6 +108,16 @@ def settings_from(
     if isinstance(rollout := values.get("rollout"), dict) and (problem := _beyond_labels(rollout, hooks=hooks)):
         problems["rollout"] = f"a label cannot set {problem}"
     return {name: value for name, value in values.items() if name not in problems}, problems
+
+
+def with_plain_labels(follow: FollowBlock, labels: Mapping[str, str]) -> tuple[FollowBlock, list[str]]:
+    """Return the block with the link of a `notes` label, and a warning if that label is invalid."""
+    warnings = []
+    link = unquoted(labels.get(NOTES, ""))
+    if link and not is_link(link):
+        warnings.append(f"label {NOTES} is ignored: expected a URL such as https://example.com/releases")
+        link = ""
+    return replace(follow, notes=link), warnings
 
 
 def _switched(follow: JsonValue, default_track: JsonValue) -> JsonValue:
@@ -124,7 +142,8 @@ def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
 
 
 def _unknown(name: str) -> str:
-    return f"a label can set only {', '.join((*SETTINGS, HEAL))}{close(name, (*SETTINGS, HEAL))}"
+    known = (*SETTINGS, HEAL, *_PLAIN)
+    return f"a label can set only {', '.join(known)}{close(name, known)}"
 
 
 def _put(values: dict[str, JsonValue], label: str, text: str, parse: ParseYaml) -> str:

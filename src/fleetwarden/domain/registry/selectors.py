@@ -23,6 +23,7 @@ from fleetwarden.domain.registry.labels import (
     LabelRequests,
     name_patterns,
     settings_from,
+    with_plain_labels,
 )
 from fleetwarden.domain.registry.service import Entry, Group, build_service, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
@@ -300,6 +301,9 @@ def _labelled(
     for name, labelled in own.items():
         service, ignored = _combined(selector, service, labelled, name, wanted[name])
         notes += ignored
+    if service.follow is not None:
+        follow, warnings = with_plain_labels(service.follow, values.get(LABELS, {}))
+        service, notes = msgspec.structs.replace(service, follow=follow), notes + warnings
     service = msgspec.structs.replace(_guarded(service, requests), invalid_labels=invalid, unfollowed=unfollowed)
     return service, [*notes, *_unmet(service, requests, hooks=hooks, off="follow" in wanted or any(problems.values()))]
 

@@ -9,6 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
+from fleetwarden.domain.image_versions import is_date
 from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference, with_image_id
 from fleetwarden.domain.rollouts.releases import History, Origin
 
@@ -149,11 +150,14 @@ def _name(reference: Reference, label: str, digest: str) -> str:
     """Return the image's version label, or a tag such as 3.5.0, or else its reference without registry and owner.
 
     A tag that is a version number wins over a label that contradicts it: 3.5.2 names the tag 3.5, and 22.04 does not.
+    A label that is a build date is added to the tag.
     """
     tag_is_number = bool(_DOTTED.match(reference.tag))
     label_refines_tag = label.removeprefix("v").startswith(reference.tag.removeprefix("v"))
     if tag_is_number and not label_refines_tag:
         return reference.tag
+    if is_date(label) and reference.tag and not tag_is_number:
+        return f"{reference.tag} ({label})"
     is_short_word = 0 < len(label) <= LABEL_MAX and not re.search(r"[^\w.+-]", label)
     if is_short_word and label != reference.tag:
         return label

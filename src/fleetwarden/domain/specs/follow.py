@@ -49,6 +49,7 @@ class FollowBlock(Record):
     set: str = ""
     notify_only: bool = False
     held: str = ""
+    notes: str = ""  # by a label: the link to the release notes
 
     def selected(self, tags: Iterable[str]) -> list[str]:
         include, exclude = ([Glob(each) for each in patterns] for patterns in (self.include, self.exclude))

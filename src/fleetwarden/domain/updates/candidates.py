@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.image_versions import notes_of_source
 from fleetwarden.domain.images import Reference, RunningImage, parse_reference
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
@@ -90,13 +91,15 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
     """The follower's state, with the new image if there is one. It is `available` once nothing here holds it."""
     service, reference = follower.service, follower.reference
     images = () if repository is None else filter(None, map(repository.images.get, follower.image.digests))
+    running = next(iter(images), Image(digest=""))
     update = Update(
         service=service.name,
         group=service.group,
         track=follower.block.track,
         repository=reference.repository,
         running=follower.observed.version,
-        running_label=next((each.version for each in images), "") or follower.image.version,
+        running_label=running.label or follower.image.version,
+        notes=follower.block.notes or notes_of_source(running.source),
     )
     offer = None if repository is None else repository.offers.get(follower.key)
     if repository is not None and (problem := repository.problem or (offer and offer.problem)):
@@ -120,6 +123,8 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
         available=reference.pinned(offer.tag, offer.digest),
         version_label=image.version,
         source_label=image.source,
+        available_label=image.label,
+        notes=follower.block.notes or notes_of_source(image.source),
         seen_at=image.seen_at,
     )
     if not any(published):

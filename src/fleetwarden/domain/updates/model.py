@@ -8,6 +8,7 @@ from enum import StrEnum, auto
 from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.image_versions import best_label
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
@@ -20,7 +21,8 @@ RETRY = "fleetwarden updates check"  # the command of an update whose attempt ha
 class Image(Record):
     """A manifest or an index. `platforms` has the digest of each platform's manifest.
 
-    `version` and `source` are the image's own labels, and `built_at` its own date or 0.
+    `version` and `source` are the image's own labels, `variable` is the version in its environment, and `built_at` its
+    own date or 0.
     `seen_at` is when a followed tag first named it.
     """
 
@@ -28,8 +30,14 @@ class Image(Record):
     platforms: Mapping[str, str] = {}
     version: str = ""
     source: str = ""
+    variable: str = ""
     built_at: Micros = 0
     seen_at: Micros = 0
+
+    @property
+    def label(self) -> str:
+        """Return its version label, or what stands in for one."""
+        return best_label(self.version, self.variable, self.built_at)
 
     def manifest_for(self, platform: str) -> str:
         """The digest of the manifest that runs there, or ""."""
@@ -116,7 +124,9 @@ class Update(Record):
     available: str = ""
     version_label: str = ""
     source_label: str = ""
-    running_label: str = ""
+    running_label: str = ""  # this and the next may also come from a variable or a build date
+    available_label: str = ""
+    notes: str = ""  # the link to the release notes, in which {version} stands for a version
     labels: Mapping[str, str] = {}
     seen_at: Micros | None = None
     reason: str = ""
@@ -135,7 +145,7 @@ def with_known_images(update: Update, before: Update | None) -> Update:
     The label of a known image does not count: during a rollback, the tag is observed with the image that it replaces.
     """
     labels = dict({} if before is None else before.labels)
-    for version, label in ((update.running, update.running_label), (update.available, update.version_label)):
+    for version, label in ((update.running, update.running_label), (update.available, update.available_label)):
         if version and label and labels.setdefault(version, label) != label and label not in labels.values():
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}

@@ -16,9 +16,10 @@ from fleetwarden.adapters.substrates.docker.actions.images import local_id, plat
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.configuration import definition, image_in
-from fleetwarden.adapters.substrates.docker.workloads.container import micros
+from fleetwarden.adapters.substrates.docker.workloads.container import environment_of, micros
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
+from fleetwarden.domain.image_versions import best_label, version_variable
 from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned, version_label
 from fleetwarden.ports.substrates import ImageChange
 
@@ -35,12 +36,14 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoc
     """
     body = engine.find(f"/images/{image_id}/json") or {}
     unproven = not proves_pull(engine, body)
+    config, built_at = body.get("Config") or {}, micros(body["Created"]) if body.get("Created") else 0
+    label, variable = version_label(config.get("Labels") or {}), version_variable(environment_of(config), version)
     return RunningImage(
         digests=registry_digests(body, version) or (image_id,) * unproven,
         unproven=unproven,
         platforms=tuple(filter(None, [platform or platform_of(body)])),
-        built_at=micros(body["Created"]) if body.get("Created") else 0,
-        version=version_label((body.get("Config") or {}).get("Labels") or {}),
+        built_at=built_at,
+        version=best_label(label, variable, built_at),
     )
 
 

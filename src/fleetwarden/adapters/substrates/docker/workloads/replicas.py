@@ -20,6 +20,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.image_versions import best_label, version_variable
 from fleetwarden.domain.images import version_label
 from fleetwarden.domain.records import Record
 
@@ -117,6 +118,10 @@ def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revis
     return tuple(revision for revision in dict.fromkeys([*parked, *served]) if revision not in candidates)
 
 
+def _version_label(container: Container) -> str:
+    return best_label(version_label(container.labels), version_variable(container.env, container.version))
+
+
 def _instance(replica: Replica) -> ObservedInstance:
     return ObservedInstance(
         id=replica.name,
@@ -135,7 +140,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         incurable=replica.status is InstanceStatus.DOWN and replica.incurable,
         disconnected=replica.status is InstanceStatus.DOWN and replica.cut_off,
         lacks_data=replica.lacks_data,
-        version_label=version_label(replica.container.labels),
+        version_label=_version_label(replica.container),
         inactive=replica.inactive,
         stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
         interrupted=replica.interrupted,
