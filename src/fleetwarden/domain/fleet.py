@@ -364,6 +364,11 @@ class Service(Record):
         return 0.0 if health.kind is HealthKind.ALIVE else health.start_grace_s
 
     @property
+    def lacks_health_check(self) -> bool:
+        """Whether its declaration shows that it has no health check. On a platform, only an observation shows that."""
+        return self.process is not None and self.process.health.kind is HealthKind.ALIVE
+
+    @property
     def wanted(self) -> int:
         """The desired replica count, or 0 if the service should be stopped."""
         return self.replicas if self.desired is DesiredState.RUNNING else 0
@@ -515,6 +520,9 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     node_lost: bool = False  # down only because its node is not ready, which says nothing about its revision
     lacks_data: bool = False  # down, and its next start would be without its data folder
     version_label: str = ""  # of its image
+    # These two are probed only without a health check: see `domain.rollouts.port_check`.
+    open_port: int | None = None  # a published port on which this run has answered
+    closed_ports: tuple[int, ...] = ()  # its published ports, if all of them refuse connections
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
     quiet_until: Micros = 0  # it is stopped for a snapshot, which is no outage before then
     allowance_s: float = 0.0
@@ -562,6 +570,7 @@ class ObservedService(Record, gc=False):
     stopped_from: int | None = None  # its count before our stop, where the workload records it
     revisions: tuple[Revision, ...] = ()  # those that the substrate has stored, the last one started first
     recycling: tuple[Revision, ...] = ()  # those of them whose replicas have repeatedly exited with 0 after serving
+    listened: tuple[Revision, ...] = ()  # those of them that have answered on a published port
     deployable: tuple[Revision, ...] = ()  # what a deploy of their version would run now, where the substrate decides
     withheld: str = ""  # the declared definition that its last start left out
     ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known

@@ -147,7 +147,7 @@ def test_a_person_who_names_no_version_goes_back_to_the_verified_one_and_no_furt
     broken.verified()
     nowhere = world.run("action", "propose", "rollback", "web", "--reason", "orders fail")
     assert nowhere.code == 1
-    assert "nothing was proposed: no other version of web was verified healthy here" in nowhere.err
+    assert "nothing was proposed: no other version of web is known to have worked here" in nowhere.err
     assert "fleetwarden versions web lists them" in nowhere.err
     broken.declare("2.0")
     eventually(lambda: any((one["version"], one["status"]) == ("2.0", "running") for one in broken.watches()))

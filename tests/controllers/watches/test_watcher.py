@@ -173,7 +173,7 @@ def test_without_a_stable_version_a_failure_is_only_notified(world: Watched) -> 
     broken(world)
     assert world.newest().status is WatchStatus.FAILED
     assert (world.rollbacks(), world.versions()) == (0, {"1.1"})
-    assert "no other version of app was verified healthy here" in world.newest().follow_up
+    assert "no other version of app is known to have worked here" in world.newest().follow_up
     assert any("no action is taken:" in notice for notice in world.bench.notices())
 
 

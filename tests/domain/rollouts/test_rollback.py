@@ -60,7 +60,7 @@ def test_the_newest_revision_that_was_ready_and_has_not_failed_is_stable(second)
 )
 def test_an_unfit_revision_is_passed_over_with_its_reason(second, service, why):
     assert target(*second, service=service) == Escalate(
-        reason=f"no other version of web was verified healthy here{why}"
+        reason=f"no other version of web is known to have worked here{why}"
     )
     assert target(release("1"), *second, service=service).params == {"version": "1"}
 

@@ -78,6 +78,7 @@ ASKS = {
     ApprovalCause.SNAPSHOT_SKIPPED: facts(failed(**COPIED), members=replace(SHOP, snapshot_skipped=True)),
     ApprovalCause.MAY_BE_MIGRATING: facts(failed(migrated=True), OVERDUE),
     ApprovalCause.DEPENDANT_FAILED: facts(failed(FailureCause.DEPENDANT), UP, may_hold_data=False),
+    ApprovalCause.PORT_CLOSED: facts(failed(FailureCause.PORT), UP),
     ApprovalCause.JOB_HAS_RUN: facts(failed(migrated=True), may_hold_data=False),
     ApprovalCause.HALTED_WHILE_SERVING: facts(failed(FailureCause.HALTED), UP),
     ApprovalCause.APPLIED_AGAIN: facts(EXTERNAL, others=(GOOD, FAILED_BEFORE), rollout={"roll_back_external": True}),
@@ -158,7 +159,7 @@ def test_a_member_does_not_wait(given):
     ("given", "reason"),
     [
         (facts(presence=Presence.STOPPED_BY_OTHER), "web is no longer running"),
-        (facts(others=()), "no other version of web was verified healthy here"),
+        (facts(others=()), "no other version of web is known to have worked here"),
         (
             facts(restorable=Restorable(irreversible={"2"})),
             "version 2, which it would leave, is marked irreversible",

@@ -400,12 +400,12 @@ def test_doctor_names_an_incident_and_does_not_advise_keeping_its_release(monkey
     with released(story, "good") as (world, user):
         until(world, lambda: world.get("/watches")["items"])
         doctor = local_doctor(world, monkeypatch)
-        assert "once it has stayed healthy" in doctor()
+        assert "once it has passed its watch" in doctor()
         user.open("/services/web")
         user.press("Abort")
         message(world, "Approve the rollback")
         shown = doctor()
-        texts = ("once it has stayed healthy", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")
+        texts = ("once it has passed its watch", "incidents show INC-1", "web runs 2.0, which is in quarantine (Q-1)")
         assert [each in shown for each in texts] == [False, True, True], shown
 
 
@@ -413,10 +413,10 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
         until(world, lambda: any(each["status"] != "running" for each in world.get("/watches")["items"]))
         doctor = local_doctor(world, monkeypatch)
-        assert "once it has stayed healthy" in doctor()
+        assert "once it has passed its watch" in doctor()
         world.begin(Event(0, "failing_starts", "web", 3600, "late"))
         until(world, lambda: world.get("/incidents")["items"] and any(each.ready for each in world.runs("web")))
-        assert [each in doctor() for each in ("once it has stayed healthy", "incidents show INC-1")] == [False, True]
+        assert [each in doctor() for each in ("once it has passed its watch", "incidents show INC-1")] == [False, True]
 
 
 @pytest.mark.parametrize(("restart_policy", "run_s"), [(True, 60), (True, 400), (False, 60)])

@@ -66,6 +66,11 @@ def _runs_containers(subject: Subject) -> bool:
     return subject.service.capabilities.resolves_tags
 
 
+def _has_port_check(subject: Subject) -> bool:
+    """Whether its next release would have to answer on a published port."""
+    return subject.observed is not None and bool(subject.observed.listened)
+
+
 def _takes_snapshots(subject: Subject) -> bool:
     return _runs_containers(subject) and subject.service.rollout.snapshot is not None
 
@@ -654,6 +659,13 @@ CORRECTIONS = (
         wrong="a playbook could end as recovered while its alert still fired, and nobody was notified",
         right="an alert that outlasts its playbook is reported once",
         affects=lambda subject: bool(subject.service.match),
+    ),
+    Correction(
+        code="closed_port",
+        release="0.5.0",
+        wrong="a release without a health check passed its watch although it never opened its published port",
+        right="that release fails if its predecessor answered, unless watch.port is false",
+        affects=_has_port_check,
     ),
     Correction(
         code="aged_alert",

@@ -13,6 +13,7 @@ from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage, Task
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.releases import Origin, Release
 from fleetwarden.domain.rollouts.report import failure_report
+from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Milestone", "TimelineEntry", "timeline"]
@@ -75,7 +76,7 @@ def _entry(tx: Tx, release: Release) -> TimelineEntry:
         runs=release.runs and not rolling,
         milestones=(
             *(() if rollout is None else _of_rollout(rollout, release)),
-            *_verdict(release, untouched=untouched),
+            *_verdict(tx, release, untouched=untouched),
         ),
         problem=(release.failure.text if release.failure else cancelled) or release.unrestored,
         action="" if release.action_seq is None else show_id("X", release.action_seq),
@@ -99,14 +100,22 @@ def _of_rollout(rollout: Rollout, release: Release) -> Iterator[Milestone]:
         yield Milestone(f"replicas {count}/{rollout.total}", "succeeded" if done else unfinished)
 
 
-def _verdict(release: Release, *, untouched: bool) -> Iterator[Milestone]:
+def _passed(tx: Tx, release: Release) -> str:
+    """Return the words for a release that has passed its watch. Only a health check makes it "verified"."""
+    watch = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
+    if watch is None or watch.status is not WatchStatus.SUCCESS:
+        return "passed a watch"
+    return watch.evidence if watch.findings.no_health_check else "verified"
+
+
+def _verdict(tx: Tx, release: Release, *, untouched: bool) -> Iterator[Milestone]:
     if release.failure is not None:
         yield Milestone("halted" if release.halted else "failed", "failed")
     match release.phase:
         case Phase.WATCHING:
             yield Milestone("being watched", "running")
         case Phase.PASSED:
-            yield Milestone("verified", "succeeded")
+            yield Milestone(_passed(tx, release), "succeeded")
         case Phase.KEPT:
             yield Milestone("recovered and kept", "succeeded")
         case Phase.ROLLED_BACK | Phase.CANCELLED:

@@ -26,6 +26,7 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag, unpinned, with_image_id
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
+from fleetwarden.domain.rollouts.port_check import awaits_port
 from fleetwarden.domain.rollouts.progression import Running
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import as_observed
@@ -117,7 +118,6 @@ class ReleaseDetector:
         previous = _replaced_by(history, release).version
         judges = need is not _Need.RECOVERY
         rolls_back = judges and release.origin is not Origin.ROLLBACK
-        unchecked = release.accepted and release.failure is not None and release.failure.cause is FailureCause.CHECK
         draft = WatchDraft(
             service=history.service,
             action_seq=None,
@@ -133,7 +133,7 @@ class ReleaseDetector:
             findings=Findings(
                 partial=release.partial and len(Running.of(observed).revisions) > 1,
                 restored=release is not history.latest,
-                unchecked=unchecked,
+                unchecked=release.checks_waived,
                 resumes=(earlier.findings.resumes or earlier.started) if earlier and judges else 0,
             ),
         )
@@ -162,7 +162,7 @@ def _need(
         unreported = tx.now() > release.failure.at + REPORTED_WITHIN and not tx.faults.assigned([service.name])
         return (release, _Need.INCIDENT) if unreported else None
     if release.may_be_kept:
-        return (release, _Need.RECOVERY) if _recovers(tx, service.name, release, observed) else None
+        return (release, _Need.RECOVERY) if _recovers(tx, history, release, observed) else None
     if release.phase is Phase.WATCHING:
         watch = tx.watches.running(service.name)
         return None if watch is not None and watch.changes_version else (release, _Need.VERDICT)
@@ -179,14 +179,17 @@ def _need(
     return (release, _Need.VERDICT) if new or visible else None
 
 
-def _recovers(tx: Tx, name: str, release: Release, observed: ObservedService) -> bool:
+def _recovers(tx: Tx, history: History, release: Release, observed: ObservedService) -> bool:
+    """Whether a failed release serves again, so that a watch of its recovery should begin."""
+    if awaits_port(history, release, observed):
+        return False
     ready = Running.of(observed).complete and is_healthy(observed) and tx.now() >= release.recheck_at
-    return release.may_be_kept and ready and tx.watches.running(name) is None
+    return release.may_be_kept and ready and tx.watches.running(history.service) is None
 
 
 def _recovers_beside_fix(tx: Tx, history: History, observed: ObservedService) -> bool:
     """A deploy that awaits approval and has changed nothing leaves the failed release its chance to be kept."""
-    if history.released is None or not _recovers(tx, history.service, history.released, observed):
+    if history.released is None or not _recovers(tx, history, history.released, observed):
         return False
     rollout = None if (record := tx.outbox.rollout_of(history.service)) is None else record.rollout
     if rollout is None or not rollout.awaits_approval:

@@ -42,9 +42,11 @@ from fleetwarden.domain.rollouts.watch import (
     checked,
     has_ready_replica,
     has_uncounted_crashes,
+    port_verdict,
     probe_observation,
     verdict,
     with_crashes,
+    with_evidence,
     with_probe,
     with_pull_error,
 )
@@ -343,7 +345,7 @@ class _Batch:
         after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
         after = self._outlasting_doubt(watch, after, service)
         after = self._outlasting_rollout(after, service, interrupted=interrupted)
-        ends = ends or verdict(after, self._now, checks)
+        ends = ends or self._verdict(after, checks)
         if ends is not None:
             ended = end_watch(self._tx, after, self._explained(after, ends, service))
             if ended.follow_up == PENDING:
@@ -356,6 +358,15 @@ class _Batch:
             self._same[probe.sight.usable, probe.sight is Sight.HEALTHY].append(watch.seq)
         self._later(item, after)
         return None
+
+    def _verdict(self, watch: DeployWatch, checks: Sequence[SignalCheck]) -> WatchVerdict | None:
+        """Return the watch's verdict, or None if it continues. A success also has to pass the port check."""
+        ends, observed = verdict(watch, self._now, checks), self._seen.get(watch.service)
+        if ends is None or ends.status is not WatchStatus.SUCCESS or observed is None:
+            return ends
+        if not watch.findings.no_health_check:
+            return ends
+        return port_verdict(watch, self._tx.releases.of(watch.service), observed, self._now) or ends
 
     def _begun(self, watch: DeployWatch, service: Service | None, *, has_checks: bool) -> DeployWatch:
         """Return the watch as its first step sets it up, and store the baseline for a rollout's signal checks."""
@@ -380,6 +391,8 @@ class _Batch:
         if not watch.version and probe.version and SEVERAL not in probe.version:
             watch = _with_version(watch, service, probe.version)
         probe, findings = with_crashes(watch, probe, observed)
+        if service is not None and observed is not None and probe.sight.usable:
+            findings = with_evidence(findings, service, observed, watch.version)
         probe, states = checked(watch, probe, checks, self._values.get(watch.service, {}), self._baselines.of(watch))
         if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
             probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage)

@@ -159,7 +159,17 @@ def _title(fault: Fault, situation: Situation) -> str:
     if seen.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
     state = _state_of_release(fault, situation) or _state_of_replicas(fault, situation)
+    if _fails_port_check(situation):  # a replica that merely runs counts as ready, so the count would mislead
+        return f"{fault.service} {state}, and does not answer on its port"
     return f"{fault.service} {state}, {_count(fault)}"
+
+
+def _fails_port_check(situation: Situation) -> bool:
+    """Whether a release that has failed the port check still runs with its ports closed."""
+    release = situation.unresolved_release
+    if release is None or release.cause is not FailureCause.PORT:
+        return False
+    return any(each.closed_ports for each in situation.seen.instances)
 
 
 def _title_without_status(fault: Fault, situation: Situation) -> str:

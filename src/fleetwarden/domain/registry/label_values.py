@@ -17,7 +17,7 @@ __all__ = ["VALUE_MAX", "ParseYaml", "label_value"]
 
 ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
 VALUE_MAX = 4_096
-_SWITCHES = ("follow", "track", "notify_only", "reversible", "share_volumes", "roll_back_external", "compare")
+_SWITCHES = ("follow", "track", "notify_only", "reversible", "share_volumes", "roll_back_external", "compare", "port")
 _KEYWORDS = ("follow", "track", "jobs", "order")
 _LISTS = ("snapshot", "paths", "include", "exclude", "steps")
 _TEXTS = ("set", "at_most", "include", "exclude", "signal", "http")  # quotes keep these from being numbers or lists

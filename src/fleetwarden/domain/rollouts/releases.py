@@ -59,6 +59,7 @@ class FailureCause(StrEnum):
 
     UNHEALTHY = auto()
     CHECK = auto()
+    PORT = auto()  # it runs, and has not answered on a published port
     ABORTED = auto()  # by a person, so only a person can keep it
     DEPENDANT = auto()  # it serves, and an unchanged service that needs it keeps failing
     HALTED = auto()  # its rollout ended halfway
@@ -195,9 +196,13 @@ class Release(Record, omit_defaults=True):
     def verified(self) -> bool:
         """Whether the release has passed a whole watch with its checks."""
         if self.phase is Phase.KEPT:
-            checks_waived = self.accepted and self.cause is FailureCause.CHECK
-            return not checks_waived
+            return not self.checks_waived
         return self.phase is Phase.PASSED
+
+    @property
+    def checks_waived(self) -> bool:
+        """Whether a person has accepted the release although it failed a check, or the port check."""
+        return self.accepted and self.cause in (FailureCause.CHECK, FailureCause.PORT)
 
     @property
     def undone(self) -> bool:

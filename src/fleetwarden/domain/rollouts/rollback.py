@@ -93,7 +93,7 @@ def stable(history: History, leaving: Revision, service: Service, known: Restora
             return _target(release, left, leaving)
         skipped.append(f"{release.revision.version or 'an earlier definition'} {reason}")
     detail = f" ({'; '.join(skipped[:SKIPPED_MAX])})" if skipped else ""
-    return Escalate(reason=f"no other version of {service.name} was verified healthy here{detail}")
+    return Escalate(reason=f"no other version of {service.name} is known to have worked here{detail}")
 
 
 def _unfit(release: Release, service: Service, known: Restorable) -> str:

@@ -125,6 +125,7 @@ class ApprovalCause(Enum):
     RESTORES_SNAPSHOT = auto()
     SNAPSHOT_SKIPPED = auto()
     MAY_BE_MIGRATING = auto()
+    PORT_CLOSED = auto()
     DEPENDANT_FAILED = auto()
     JOB_HAS_RUN = auto()
     HALTED_WHILE_SERVING = auto()
@@ -290,6 +291,13 @@ def _may_be_migrating(facts: Facts) -> str:
     return "a new replica has never been ready, and may still be migrating its data"
 
 
+def _port_closed(facts: Facts) -> str:
+    """Require approval to stop a release that runs, and has failed only because its port stayed closed."""
+    if facts.release.cause is not FailureCause.PORT:
+        return ""
+    return "the release has been slow to open its port, and may be migrating its data"
+
+
 def _dependant_failed(facts: Facts) -> str:
     """Require approval if only the failure of a dependant speaks against the release."""
     if facts.release.cause is not FailureCause.DEPENDANT:
@@ -372,6 +380,7 @@ APPROVAL_RULES: tuple[tuple[ApprovalCause, frozenset[DataEffect], Callable[[Fact
     (ApprovalCause.RESTORES_SNAPSHOT, _RESTORES, _restores_snapshot),
     (ApprovalCause.SNAPSHOT_SKIPPED, _NO_RESTORE, _snapshot_skipped),
     (ApprovalCause.MAY_BE_MIGRATING, _NO_RESTORE, _may_be_migrating),
+    (ApprovalCause.PORT_CLOSED, _KEEPS, _port_closed),
     (ApprovalCause.DEPENDANT_FAILED, _NO_RESTORE, _dependant_failed),
     (ApprovalCause.JOB_HAS_RUN, _NO_RESTORE, _job_has_run),
     (ApprovalCause.HALTED_WHILE_SERVING, _KEEPS, _halted_while_serving),

@@ -14,12 +14,13 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.judgement import Availability, is_failing_with_node, is_healthy, judge
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService
-from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, show_id, show_replica
+from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
+from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, seconds, show_id, show_replica
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
+from fleetwarden.domain.rollouts import port_check
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
-from fleetwarden.domain.rollouts.releases import FailureCause
+from fleetwarden.domain.rollouts.releases import FailureCause, History
 from fleetwarden.domain.rollouts.surroundings import Streak
 from fleetwarden.domain.rollouts.versions import running
 from fleetwarden.domain.sentences import listed
@@ -43,10 +44,12 @@ __all__ = [
     "down_verdict",
     "has_ready_replica",
     "has_uncounted_crashes",
+    "port_verdict",
     "probe_observation",
     "proves",
     "verdict",
     "with_crashes",
+    "with_evidence",
     "with_probe",
     "with_pull_error",
 ]
@@ -119,6 +122,8 @@ class Findings(Record, omit_defaults=True):
     unchecked: bool = False  # a person has accepted the failure of its checks
     http: Streak | None = None  # of `watch.http`, once that is known to have worked
     dependants: Mapping[str, Streak] = {}  # those that were healthy before the release
+    no_health_check: bool = False  # its probes show only that the replicas run
+    open_port: int | None = None  # a published port on which the watched version has answered
 
     @property
     def in_doubt(self) -> bool:
@@ -168,6 +173,16 @@ class DeployWatch(Record):
     def follows_rollback(self) -> bool:
         """Whether the watch judges a revision that a rollback has restored, even after a repair in between."""
         return self.changes_version and self.on_fail is OnFail.ESCALATE and self.action_seq is not None
+
+    @property
+    def evidence(self) -> str:
+        """Return what a successful watch has seen. Only a health check justifies the word "healthy"."""
+        if not self.findings.no_health_check:
+            return f"healthy in {self.healthy} of {self.made} checks, never down"
+        if self.findings.open_port:
+            return f"answered on port {self.findings.open_port}"
+        span_s = round(seconds(self.deadline - self.settled))
+        return f"kept running for {span_s} s" if span_s < 120 else f"kept running for {span_s // 60} min"
 
     @property
     def last(self) -> Sight | None:
@@ -475,7 +490,8 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     if watch.last is Sight.AWAY:
         return _interrupted(f"it could not be evaluated when the watch ended ({watch.probes[-1].detail})")
     if watch.healthy == 0:
-        return WatchVerdict(status=WatchStatus.FAILED, reason=f"never healthy in {watch.usable} checks")
+        state = "ready" if watch.findings.no_health_check else "healthy"
+        return WatchVerdict(status=WatchStatus.FAILED, reason=f"never {state} in {watch.usable} checks")
     seen_at = max((probe.at for probe in watch.probes if probe.sight is not Sight.BLIND), default=0)
     blind_for_too_long = watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX
     if not watch.serves or blind_for_too_long:
@@ -491,9 +507,46 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
     if silent:
         reason = f"no value of {', '.join(silent)} since the action was within bounds: the version could not be judged"
         return WatchVerdict(status=WatchStatus.UNOBSERVED, reason=reason)
-    return WatchVerdict(
-        status=WatchStatus.SUCCESS, reason=f"healthy in {watch.healthy} of {watch.made} checks, never down"
+    return WatchVerdict(status=WatchStatus.SUCCESS, reason=watch.evidence)
+
+
+def with_evidence(findings: Findings, service: Service, observed: ObservedService, version: str) -> Findings:
+    """Return the findings with whether the replicas of this version have a health check, and have opened a port."""
+    running_replicas = [each for each in port_check.replicas_of(observed, version) if each.status is InstanceStatus.UP]
+    if not running_replicas:
+        return findings
+    return replace(
+        findings,
+        no_health_check=service.lacks_health_check or all(each.unchecked for each in running_replicas),
+        open_port=findings.open_port or port_check.open_port(observed, version),
     )
+
+
+def port_verdict(watch: DeployWatch, history: History, observed: ObservedService, now: Micros) -> WatchVerdict | None:
+    """Return the verdict that replaces a watch's success because its release has opened no port, or None.
+
+    A watch that judges no release is concerned only if its success would keep a failed release.
+    """
+    release = history.of_watch(watch.seq) if watch.changes_version else history.current
+    if release is None or watch.findings.open_port:
+        return None
+    ports = port_check.awaited_ports(history, release, observed)
+    if not watch.changes_version:
+        is_unproven = release.may_be_kept and port_check.awaits_port(history, release, observed)
+        return (
+            WatchVerdict(status=WatchStatus.UNOBSERVED, reason="it has still opened no port") if is_unproven else None
+        )
+    if not ports:
+        return None
+    named = f"port {ports[0]}" if len(ports) == 1 else f"any of the ports {listed([str(each) for each in ports])}"
+    if now < watch.grace_until:
+        return _interrupted(f"it has not answered on {named}, perhaps because a dependency failed")
+    started_at = max(each.started_at or 0 for each in port_check.replicas_of(observed, watch.version))
+    started_late = 2 * (now - started_at) < watch.deadline - watch.settled  # as after a reboot
+    if started_late:
+        return _interrupted(f"it has not answered on {named} since it was started again")
+    reason = f"it runs, but unlike the previous release it never answered on {named}"
+    return WatchVerdict(status=WatchStatus.FAILED, reason=reason[:DETAIL_MAX], cause=FailureCause.PORT)
 
 
 def _interrupted(reason: str) -> WatchVerdict:

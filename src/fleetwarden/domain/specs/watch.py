@@ -20,7 +20,7 @@ POLL_MAX_S = 3_600.0
 GRACE_MAX_S = 3_600.0
 CHECKS_MAX = 8
 BOUND_MAX = 1e12
-_KEYS = ("window_s", "poll_s", "grace_s", "checks", "http")
+_KEYS = ("window_s", "poll_s", "grace_s", "checks", "http", "port")
 _CHECK_KEYS = ("signal", "max", "min", "failure_limit", "compare")
 _URL = re.compile(r"https?://[!-z|~]{1,2000}")  # printable ASCII, without the braces of a placeholder
 _SIGNAL = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,127}")
@@ -62,6 +62,7 @@ class WatchBlock(Record):
     grace_s: float | None = None
     checks: tuple[SignalCheck, ...] = ()
     http: str = ""  # it may contain credentials, so no message or record quotes it
+    port: bool = True  # see `domain.rollouts.port_check`
 
 
 def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
@@ -81,9 +82,12 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
             findings.problem(keys[name], f"watch {name}: {span:g} s leave nothing of a window of {window:g} s")
     checks = _checks(findings, keys["checks"]) if "checks" in keys else ()
     http = _url(findings, keys["http"]) if "http" in keys else ""
+    if "port" in keys and not isinstance(keys["port"].value, bool):
+        findings.problem(keys["port"], f"watch port: {quoted(keys['port'])} is neither true nor false")
     if len(findings.problems) > before:
         return None
-    return WatchBlock(window_s=window, poll_s=poll, grace_s=grace, checks=checks, http=http)
+    port = "port" not in keys or keys["port"].value is True
+    return WatchBlock(window_s=window, poll_s=poll, grace_s=grace, checks=checks, http=http, port=port)
 
 
 def _url(findings: Findings, node: Node) -> str:

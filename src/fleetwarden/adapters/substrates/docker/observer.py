@@ -172,6 +172,7 @@ class DockerFleetObserver:
         endpoint.events.watch(names)
         endpoint.checks.declare(services)
         found = endpoint.replicas(names, probe_at=at)
+        endpoint.ports.probe(services, found, endpoint.listed)
         watched = self._watch_folders(endpoint, services, found)
         images_left_s = IMAGES_S
         followers = followers_by_workload(endpoint.listed)
@@ -203,6 +204,7 @@ class DockerFleetObserver:
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
+            observed = endpoint.ports.applied(service, observed, replicas)
             if observed.presence is Presence.STOPPED_BY_OTHER and endpoint.awaits_compose(replicas[0].container):
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
             if risk := unconfirmed(service, replicas, declared, endpoint):

@@ -105,7 +105,7 @@ def outdated_file(service: Service, container: Container, declared: Declared, jo
         return ""
     files = ", ".join(files_of(container))
     tags = " and ".join(map(unpinned, (container.version, *job_images)))
-    return f"once it has stayed healthy, put {tags} into {files}, or docker compose up undoes it"
+    return f"once it has passed its watch, put {tags} into {files}, or docker compose up undoes it"
 
 
 def outdated_pin(service: Service, left: Container, restored: Container) -> str:

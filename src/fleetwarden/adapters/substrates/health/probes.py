@@ -11,6 +11,7 @@ import contextlib
 import errno
 import os
 import re
+import selectors
 import signal
 import socket
 import ssl
@@ -18,7 +19,7 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv4Network, ip_address
 from queue import SimpleQueue
 from threading import Lock, Thread
 from urllib.parse import SplitResult, urlsplit
@@ -27,7 +28,7 @@ import psutil
 
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 
-__all__ = ["ProbePool", "command_probe", "has_route", "http_probe", "tcp_probe"]
+__all__ = ["ProbePool", "accepting", "command_probe", "has_route", "http_probe", "local_networks", "tcp_probe"]
 
 # Errors caused by this machine or the configuration, not by the probed instance.
 _NOT_ASKED = frozenset(
@@ -39,6 +40,7 @@ _INTERIM = re.compile(rb"HTTP/1\.[01] 1[0-9][0-9]")
 _ANSWER_BYTES_MAX = 65536
 _DISCARD_PORT = 9
 _ROUTE_TIMEOUT_S = 1.0
+_CONNECTIONS_MAX = 128  # at once
 
 
 class _Deadline:
@@ -85,6 +87,41 @@ def tcp_probe(port: int, timeout_s: float, host: str = "127.0.0.1") -> ProbeResu
         return _failed(error, f"port {port}: ")
 
 
+def accepting(targets: Sequence[tuple[str, int]], timeout_s: float) -> dict[tuple[str, int], bool]:
+    """Connect to these IPv4 addresses and ports at once, and return for each whether it accepts or refuses.
+
+    A target that does neither in time is left out.
+    """
+    answers: dict[tuple[str, int], bool] = {}
+    deadline = _Deadline(timeout_s)
+    for first in range(0, len(targets), _CONNECTIONS_MAX):
+        # The timeout is an OSError too, and so is a lack of sockets.
+        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
+            selector = stack.enter_context(selectors.DefaultSelector())
+            for target in targets[first : first + _CONNECTIONS_MAX]:
+                connection = stack.enter_context(socket.socket())
+                connection.settimeout(0)
+                error = connection.connect_ex(target)
+                if error in (0, errno.EINPROGRESS):
+                    selector.register(connection, selectors.EVENT_WRITE, (connection, target))
+                elif error == errno.ECONNREFUSED:
+                    answers[target] = False
+            while selector.get_map():
+                for key, _ in selector.select(deadline.left()):
+                    connection, target = key.data
+                    selector.unregister(connection)
+                    error = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                    if error in (0, errno.ECONNREFUSED):
+                        answers[target] = error == 0
+    return answers
+
+
+def local_networks() -> set[IPv4Network]:
+    """Return the IPv4 networks to which this machine is attached directly."""
+    local = (each for found in psutil.net_if_addrs().values() for each in found if each.family == socket.AF_INET)
+    return {IPv4Network(f"{each.address}/{each.netmask or 32}", strict=False) for each in local}
+
+
 def has_route(address: str, timeout_s: float) -> bool:
     """Whether this IP address accepts or refuses a connection, or else is silent on a local network.
 
@@ -93,9 +130,7 @@ def has_route(address: str, timeout_s: float) -> bool:
     try:
         socket.create_connection((address, _DISCARD_PORT), min(timeout_s, _ROUTE_TIMEOUT_S)).close()
     except TimeoutError:  # its own firewall may drop it
-        local = (each for found in psutil.net_if_addrs().values() for each in found if each.family == socket.AF_INET)
-        networks = (ip_network(f"{each.address}/{each.netmask or 32}", strict=False) for each in local)
-        return any(ip_address(address) in network for network in networks)
+        return any(ip_address(address) in network for network in local_networks())
     except OSError as error:
         return isinstance(error, ConnectionRefusedError)
     return True

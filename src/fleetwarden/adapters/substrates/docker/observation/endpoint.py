@@ -14,6 +14,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Compose
 from fleetwarden.adapters.substrates.docker.observation.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.observation.lost_networks import disconnection
+from fleetwarden.adapters.substrates.docker.observation.published_ports import PublishedPorts
 from fleetwarden.adapters.substrates.docker.observation.recovering import is_recovering
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import KeptImages
@@ -57,6 +58,7 @@ class Endpoint:
         self.clock = clock
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
+        self.ports = PublishedPorts(engine, self.state)
         self.compose = ComposeFiles(environment)
         self.revision_files = RevisionFiles(state_file, clock)
         self.served = ServedRevisions(engine, self.compose, self.revision_files)

@@ -95,6 +95,7 @@ class Container(Record):
     exclusive: str  # a resource that a second replica could not have, or ""
     address: str = ""  # its first IP address; "" if it shares another container's network, or has none
     disconnected: bool = False  # it runs, and has lost all its networks
+    published: tuple[int, ...] = ()  # its own TCP ports that the host forwards to, in ascending order
     unpublished: bool = False  # none of the ports that it is to publish is bound
     shares_ports: bool = False  # with the host or another container
     writable: str = ""  # the first volume or bind mount that it may write to
@@ -173,6 +174,7 @@ class Container(Record):
             inspection=msgspec.json.encode({part: body.get(part) for part in CLONED}),
             address=_address(body),
             disconnected=_is_disconnected(body),
+            published=_published(body),
             unpublished=_is_unpublished(body),
             platform=platform_in(body),
             shares_ports=body["HostConfig"].get("NetworkMode", "").partition(":")[0] in ("host", "container"),
@@ -420,6 +422,12 @@ def _is_disconnected(body: Mapping[str, Any]) -> bool:
     mode = str(body["HostConfig"].get("NetworkMode", ""))
     needs_none = mode in ("", "none", "host") or ":" in mode or body["Config"].get("NetworkDisabled")
     return mode == "bridge" if is_podman(body) else not needs_none
+
+
+def _published(body: Mapping[str, Any]) -> tuple[int, ...]:
+    bound = body["NetworkSettings"].get("Ports") or {}
+    ports = (name.partition("/") for name, bindings in bound.items() if bindings)
+    return tuple(sorted(int(port) for port, _, protocol in ports if protocol == "tcp" and port.isdecimal()))
 
 
 def _is_unpublished(body: Mapping[str, Any]) -> bool:

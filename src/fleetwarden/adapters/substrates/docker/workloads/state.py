@@ -138,6 +138,7 @@ class _Served(msgspec.Struct, frozen=True):
     settings: Mapping[str, str]  # their digests
     steady: bool = False  # without a health check, even a broken revision seems to serve for a moment
     recycles: bool = False
+    listens: bool = False  # a container of it has answered on a published port
 
 
 class SwarmNames(msgspec.Struct, frozen=True):
@@ -356,6 +357,13 @@ class EndpointState:
 
     def recycling(self, selector: str) -> tuple[Revision, ...]:
         return tuple(each.revision for each in self._content.revisions.get(selector, ()) if each.recycles)
+
+    def record_listening(self, selector: str, revision: Revision) -> None:
+        self._mark(selector, revision, "listens")
+
+    def listened(self, selector: str) -> tuple[Revision, ...]:
+        """Return the revisions that have answered on a published port."""
+        return tuple(each.revision for each in self._content.revisions.get(selector, ()) if each.listens)
 
     def _mark(self, selector: str, revision: Revision, flag: str) -> None:
         with self._lock:
