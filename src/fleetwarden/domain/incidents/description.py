@@ -165,11 +165,11 @@ def _title(fault: Fault, situation: Situation) -> str:
 
 
 def _fails_port_check(situation: Situation) -> bool:
-    """Whether a release that has failed the port check still runs with its ports closed."""
+    """Whether a release that has failed the port check still runs, and has not answered since."""
     release = situation.unresolved_release
     if release is None or release.cause is not FailureCause.PORT:
         return False
-    return any(each.closed_ports for each in situation.seen.instances)
+    return not any(each.open_port for each in situation.seen.instances)
 
 
 def _title_without_status(fault: Fault, situation: Situation) -> str:
