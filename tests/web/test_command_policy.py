@@ -24,6 +24,7 @@ FORMS = {
     "/page/service": [{"change": change} for change in ("clear", "adopt", "revert")],
     "/page/rollout": [{"command": command} for command in ("pause", "resume", "promote", "abort")],
     "/page/freeze": [{"on": "yes"}, {"on": "no"}, {"on": "yes", "scope": "group", "value": "front"}],
+    "/page/update": [{"choice": choice} for choice in ("skip", "pause", "resume")],
     "/page/settle": [{"action": "X-1", "outcome": "failed"}],
 }
 

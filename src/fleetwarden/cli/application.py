@@ -39,7 +39,7 @@ _COMMANDS = {
     "setup.doctor": "doctor validate",
     "inspection.status": "status explain",
     "inspection.incidents": "incidents",
-    "inspection.updates": "updates",
+    "changes.updates": "updates",
     "inspection.versions": "versions logs",
     "inspection.plan": "plan history",
     "changes.service": "restart start stop scale deploy rollback",

@@ -9,6 +9,7 @@ from typing import Any
 __all__ = [
     "SETTINGS_IN_RETRY",
     "TONES",
+    "UPDATE_OUTCOMES",
     "UPDATE_TONES",
     "act",
     "acting_on",
@@ -26,7 +27,9 @@ __all__ = [
     "state_counts",
     "state_of",
     "status_word",
+    "update_state",
     "verdict_word",
+    "version_pair",
     "work_kind",
 ]
 
@@ -60,6 +63,16 @@ _STATUS = {
 }
 _CONTROLLERS = {"deploy_watch": "the watch", "follow": "the update check"}
 _WORK = {"approved_action": "execute an approved action", "deploy_watch": "watch a service after a change"}
+UPDATE_OUTCOMES = {  # the words and the tone of each outcome of a recent update
+    "rolling_out": ("rolling out", ""),
+    "watching": ("being watched", ""),
+    "updated": ("updated", "good"),
+    "failed": ("failed", "bad"),
+    "undone": ("failed, undone", "bad"),
+    "halted": ("halted", "warn"),
+    "rolled_back": ("rolled back", "warn"),
+    "not_applied": ("not applied", "warn"),
+}
 UPDATE_TONES = {"failed": "bad", "error": "bad", "held": "warn", "available": "warn", "current": "good"}
 TONES = {
     "up": "good",
@@ -225,3 +238,15 @@ def requester(item: Mapping[str, Any]) -> str:
         words = [f"{word} {run[key]}" for word, key in (("run", "id"), ("started by", "actor")) if key in run]
         return f"{person} ({', '.join(words)})" if words else person
     return f"{person} (token {token})" if token and token not in (person, f"sso:{person}", "local") else person
+
+
+def update_state(update: Mapping[str, Any]) -> str:
+    """Return the word for an update's state. A person's own choice is named, since it needs no attention."""
+    if update.get("choice") and update["state"] == "held":
+        return str(update["choice"]).replace("_", " ")
+    return "paused" if update.get("paused_by") and update["state"] == "current" else str(update["state"])
+
+
+def version_pair(recent: Mapping[str, Any]) -> str:
+    """Return a recent update as "1.25.4 → 1.25.5"."""
+    return " → ".join(dict.fromkeys(filter(None, (recent["before"], recent["after"]))))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime, timedelta
 
-__all__ = ["STAMP", "ago", "instant_of", "localised", "parsed", "shown", "spelled", "zoned"]
+__all__ = ["STAMP", "ago", "instant_of", "localised", "parsed", "shown", "since", "spelled", "zoned"]
 
 
 def spelled(seconds: float) -> str:
@@ -87,6 +87,12 @@ def ago(text: object, now: datetime | None) -> str:
         return "now"
     amount = _coarse(abs(span))
     return f"{amount} ago" if span >= 0 else f"in {amount}"
+
+
+def since(text: object, now: datetime | None) -> str:
+    """Format the age of a past event. `now` may lag behind it, since a server renews its Date header only at times."""
+    when = parsed(text)
+    return "now" if when is not None and now is not None and when > now else ago(text, now)
 
 
 def _coarse(seconds: float) -> str:

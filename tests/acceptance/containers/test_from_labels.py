@@ -71,6 +71,7 @@ def test_unlabelled_containers_are_managed_unless_they_are_casual_or_were_stoppe
     plane = bare.up("--from", "docker", until="Heals", **variables)
     assert bare.shell(f"{sys.executable} -m fleetwarden._ready").code == 0  # before the API is loaded
     assert {service["name"] for service in bare.json("status")["services"]} == {"a-web", "server"}
+    assert bare.json("status")["warnings"] == []
     rig.crash(web)
     eventually(lambda: bare.json("executions")["items"] and rig.inspect(".State.Status", web) == ["running"])
     assert plane.ends(signal.SIGTERM) == 0

@@ -45,6 +45,9 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("get", "/services"): (LOOK, None),
     ("get", "/updates"): (LOOK, None),
     ("post", "/updates/check"): (OPERATE, None),
+    ("post", "/services/{name}/updates/skip"): (OPERATE, {}),
+    ("post", "/services/{name}/updates/pause"): (OPERATE, {"reason": "month end"}),
+    ("post", "/services/{name}/updates/resume"): (OPERATE, {}),
     ("get", "/services/{name}"): (LOOK, None),
     ("get", "/services/{name}/explain"): (LOOK, None),
     ("get", "/services/{name}/history"): (LOOK, None),
@@ -145,7 +148,15 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
     }
     pages |= {"/services/{name}", "/services/{name}/logs", "/records/{id}", "/static/{name}", "/propose"}
     pages |= {"/incidents", "/incidents/{id}", "/incidents/{id}/markdown", "/services/{name}/logs/download"}
-    pages |= {"/page/breaker", "/page/quarantine", "/page/updates", "/updates", "/sso/start", "/sso/callback"}
+    pages |= {
+        "/page/breaker",
+        "/page/quarantine",
+        "/page/update",
+        "/page/updates",
+        "/updates",
+        "/sso/start",
+        "/sso/callback",
+    }
     pages |= {"/approvals", "/activity", "/policy", "/freezes"}
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 

@@ -233,3 +233,18 @@ def test_a_later_selector_that_would_make_a_difference_is_named(later, lost):
 @pytest.mark.parametrize("entry", ["docker, opt_in: heal", "docker, opt_in: [repair]", "kubernetes, opt_in: []"])
 def test_an_invalid_opt_in(entry):
     assert "opt_in" in read(f"discover: [{{from: {entry}}}]").problems[0].reason
+
+
+@pytest.mark.parametrize(
+    ("label", "value", "setting", "warns"),
+    [
+        ("approve", "True", True, False),
+        ("approve", "no", False, False),
+        ("approve", "ture", True, True),
+        ("notes", "https://example.com/v{version}", "https://example.com/v{version}", False),
+        ("notes", "javascript:alert(1)", "", True),
+    ],
+)
+def test_approve_and_notes_apply_to_the_selectors_updates(label, value, setting, warns):
+    fleet, warnings = labelled({label: value}, selector=", follow: digest")
+    assert (getattr(fleet.services["web"].follow, label), f"label {label}" in warnings) == (setting, warns)

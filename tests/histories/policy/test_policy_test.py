@@ -55,6 +55,10 @@ def rollout(command):
     return lambda plane, caller: plane.remedies.rollout_control.command(caller, "web", command)
 
 
+def choice(command):
+    return lambda plane, caller: getattr(plane.remedies.updates.choices, command)(caller, "web")
+
+
 # The request of a case, the kind that rules name, and the same command on the plane.
 CASES = [
     ({"kind": "set_freeze"}, "set_freeze", freeze(scope="service", value="web")),
@@ -74,6 +78,7 @@ CASES = [
     ({"command": "adopt"}, "resolve_drift", lambda plane, caller: plane.wishes.adopt(caller, "web", **TEST)),
     ({"command": "reassert"}, "resolve_drift", lambda plane, caller: plane.wishes.reassert(caller, "web", **TEST)),
     *(({"command": f"rollout {each}"}, "deploy_service", rollout(each)) for each in ("pause", "resume", "promote")),
+    *(({"command": f"updates {each}"}, "deploy_service", choice(each)) for each in ("skip", "pause", "resume")),
     *(({"command": f"rollout {each}"}, "rollback_service", rollout(each)) for each in ("abort", "accept")),
     (
         {"command": "quarantine clear"},

@@ -26,8 +26,8 @@ def user(fleet):
 
 def test_the_fleet_is_grouped_with_what_needs_a_person_first(user):
     shown = user.open("/")
-    assert re.findall(r'id="(?:application|service)-([\w-]+)"', user.page)[:6] == [
-        *("shop", "shop-web", "wiki", "wiki-web", "wiki-db", "app0")
+    assert re.findall(r'id="(?:application|service)-([\w-]+)"', user.page)[:5] == [
+        *("shop-web", "wiki", "wiki-web", "wiki-db", "app0")
     ]
     assert ("shop-web 3.5.0 failed" in shown, "Waits for approval: deploy wiki-web 1.1.0" in shown) == (True, True)
     user.open("/?sort=name")
@@ -54,7 +54,7 @@ def test_the_link_of_an_update_shows_both_versions_its_source_and_its_data(fleet
     [approval] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
     shown = user.open(f"/approvals?id={approval.id}")
     facts = "Change 1.0.0 → 1.1.0 Outage no replica stays ready during the deploy "
-    facts += f"Data a snapshot is taken, to restore if the release fails Source {SOURCE}"
+    facts += f"Data a snapshot is taken, to restore if the release fails Notes {SOURCE}"
     assert (facts in shown.partition("Approve")[0], f'href="{SOURCE}"' in user.page) == (True, True)
     assert "wiki-web: the deploy of 1.1.0 is granted" in user.press("Approve")
 

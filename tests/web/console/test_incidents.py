@@ -233,3 +233,10 @@ def test_the_change_of_a_moved_tag_names_the_earlier_image():
     params = {"version": "latest", "definition": "sha256:02e2ba3c55+abc"}
     request = {"kind": "rollback_service", "params": params, "evidence": {"version": "latest"}}
     assert formatting.change(request) == "an earlier image or definition (02e2ba3c) of version latest"
+
+
+def test_the_change_of_a_moved_tag_has_both_images_where_the_running_one_is_known():
+    params = {"version": "shop:latest", "definition": "sha256:02e2ba3c55aa+abc"}
+    running = {"version": "shop:latest", "definition": "sha256:62b3f94c11bb+abc"}
+    request = {"kind": "rollback_service", "params": params, "evidence": {"instances": [running]}}
+    assert formatting.change(request) == "shop:latest@62b3f94c11bb → shop:latest@02e2ba3c55aa"

@@ -1,12 +1,16 @@
 """The Updates page, and `fleetwarden updates`."""
 
 import json
+import re
+from datetime import UTC, datetime
 
 import pytest
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
+from fleetwarden.presentation.times import since
+from tests import registries
 from tests.app.fleet.test_block_causes import served
 from tests.app.test_updates import ADMIN, Fleet
 from tests.cli.conftest import Shell
@@ -41,7 +45,7 @@ def test_an_update_is_found_reviewed_and_approved_in_the_console(fleet):
     user.follow("Updates")
     user.press("Check now")
     fleet.run(2)
-    assert f"Source {SOURCE}" in user.open("/updates")
+    assert f"Notes {SOURCE}" in user.open("/updates")
     assert "(first → <b>2</b>)" in user.follow("Review the request")
     user.press("Approve")
     fleet.run(16)
@@ -107,3 +111,79 @@ def test_an_invalid_label_is_shown_and_withdraws_a_pending_update(fleet, monkeyp
         False,
     )
     assert notes(fleet).startswith("web gets no updates: label follow is ignored")
+
+
+def test_a_notify_only_update_is_skipped_and_then_deployed_from_its_card(fleet):
+    fleet.start(notify_only=True)
+    new = fleet.push("1.25.5")
+    fleet.run()
+    assert fleet.notices()[0].endswith("fleetwarden updates deploy web")
+    assert not re.search("Deploy now|Skip this|Pause", signed_in(fleet, "viewer").open("/updates"))
+    (user := signed_in(fleet, "admin")).open("/updates")
+    assert re.search("skipped web ?: admin skipped this version", user.press("Skip"))
+    user.follow("Deploy now")
+    user.press("Confirm", reason="test")
+    fleet.run(16)
+    assert (fleet.running(), "web first → 1.25.5 updated" in user.open("/updates")) == (new, True)
+    assert "paused Resume updates" in user.press("Pause updates")
+    assert "admin paused its updates" in user.open("/services/web")
+    assert "The updates of web are resumed" in user.press("Resume updates")
+
+
+def test_the_commands_pause_skip_deploy_and_list_an_update(fleet, monkeypatch, capsys):
+    fleet.start()
+    shell = Shell(monkeypatch, capsys, fleet.folder)
+    with served(fleet.plane) as url:
+        monkeypatch.setenv("FLEET_URL", url)
+        monkeypatch.setenv("FLEET_TOKEN", token(fleet, "operator"))
+        assert "has no available update" in shell("updates", "deploy", "web").err
+        assert "are paused" in shell("updates", "pause", "web").out
+        new = fleet.push("1.25.5")
+        fleet.run()
+        assert "fleetwarden updates resume web" in shell("updates").out
+        assert "web skips 1.25.5" in shell("updates", "skip", "web").out
+        assert "are resumed" in shell("updates", "resume", "web").out
+        fleet.run()
+        assert (fleet.deployed(), shell("updates", "deploy", "web").code) == ([], 0)
+        fleet.run(16)
+        listed = " ".join(shell("updates").out.split())
+    assert (fleet.running(), "web first → 1.25.5 updated" in listed, SOURCE in listed) == (new, True, True)
+
+
+def test_a_version_without_a_label_is_named_by_its_variable(fleet, monkeypatch):
+    def unlabelled(kind, content, original=registries.described):
+        if kind == "config.v1+json":
+            version = content["config"].pop("Labels")["org.opencontainers.image.version"]
+            content["config"]["Env"] = ["GOSU_VERSION=1.17", f"SHOP_VERSION={version}-1.pgdg13+1"]
+        return original(kind, content)
+
+    monkeypatch.setattr(registries, "described", unlabelled)
+    fleet.start()
+    for version in ("16.13", "16.14"):
+        fleet.push(version)
+        fleet.run(20)
+    shown = signed_in(fleet, "viewer").open("/updates")
+    assert ("web 16.13 → 16.14 updated" in shown, "web latest (2026-01-01) → 16.13" in shown) == (True, True), shown
+
+
+def test_a_failed_update_offers_to_pin_the_running_version(fleet):
+    fleet.start()
+    fleet.push("2", broken=True)
+    fleet.run(24)
+    shown = signed_in(fleet, "admin").open("/updates")
+    assert ("To stay on first, pin" in shown, "first → 2 failed, undone" in shown) == (True, True), shown
+
+
+def test_a_page_states_the_reason_for_an_approval_once(fleet, monkeypatch):
+    seen, reason = fleet.substrate._seen, "its Compose file has changes that are not applied"
+    monkeypatch.setattr(fleet.substrate, "_seen", lambda *words: replace(seen(*words), unconfirmed=reason))
+    fleet.start()
+    fleet.push("2")
+    fleet.run()
+    user = signed_in(fleet, "admin")
+    assert [user.open(page).count(reason) for page in ("/updates", "/approvals", "/services/web")] == [1, 1, 1]
+
+
+def test_a_check_that_is_newer_than_the_responses_date_is_not_in_the_future():
+    now = datetime(2027, 1, 4, 12, tzinfo=UTC)
+    assert (since("2027-01-04T12:00:01.1Z", now), since("2027-01-04T11:59:48Z", now)) == ("now", "12 s ago")

@@ -33,6 +33,7 @@ def plane_facts(
         config_dir=str(settings.config_dir),
         data_dir=str(settings.fleet_data_dir),
         host=host,
+        generated=settings.generated,
     )
 
 

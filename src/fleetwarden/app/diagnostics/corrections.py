@@ -533,6 +533,13 @@ CORRECTIONS = (
         affects=lambda subject: subject.service.scaling is not None,
     ),
     Correction(
+        code="rebuilt_rollback",
+        release="0.5.0",
+        wrong="a version that a person had rolled back was deployed again when its publisher rebuilt it",
+        right="that version stays held until a person deploys it",
+        affects=lambda subject: subject.service.follow is not None,
+    ),
+    Correction(
         code="rate_overshoot",
         release="0.5.0",
         wrong="a replica without a rate yet counted as loaded, so a scale-up overshot",

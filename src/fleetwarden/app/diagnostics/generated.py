@@ -63,14 +63,17 @@ def _managed(
     labels = {HEAL: "fleetwarden.heal=true", UPDATE: "fleetwarden.follow=digest"}
     automatic = UPDATE in settings.fleet_auto and not carried.guards
     approved = [name for name in groups[UPDATE] if automatic and name in guarded]
-    groups[UPDATE] = [name for name in groups[UPDATE] if name not in approved]
-    if carried.notify_only or (approved and not groups[UPDATE]):
+    labelled = [name for name, follow in followed if automatic and follow.approve and name in groups[UPDATE]]
+    groups[UPDATE] = [name for name in groups[UPDATE] if name not in (*approved, *labelled)]
+    if carried.notify_only or ((approved or labelled) and not groups[UPDATE]):
         del groups[UPDATE]
     for kind, names in groups.items():
         none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
         yield f"{kind.title()}s {_how(kind, settings, carried, zone)}: {_listed(names) or none}"
     if notified := [name for name, follow in followed if follow.notify_only]:
         yield f"Only notifies of updates: {_listed(notified)}"
+    if labelled:
+        yield f"Updates after an approval, by the label fleetwarden.approve: {_listed(labelled)}"
     if approved:
         yield f"Updates after an approval, as the warnings explain: {_listed(approved)}"
 

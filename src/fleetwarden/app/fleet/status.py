@@ -6,6 +6,7 @@ They read the last pass's observations and the ledger, without probing. Stale ob
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cached_property
 from itertools import chain
@@ -74,8 +75,10 @@ class PlaneFacts:
         config_dir: str,
         data_dir: str,
         host: str = "",
+        generated: bool = False,
     ) -> None:
-        """`host`: this plane's, where several share the fleet; else ""."""
+        """`host`: this plane's, where several share the fleet; else "". `generated`: no person wrote its files."""
+        self.generated = generated
         self.host = host
         self.version = version
         self.store = store
@@ -144,7 +147,9 @@ class _Index:
 
     @cached_property
     def applications(self) -> Mapping[str, str]:
-        return {name: service.application for name, service in self.services.items()}
+        """Return each service's application, or "" if the service is alone in it and so needs no heading."""
+        sizes = Counter(service.application for service in self.services.values())
+        return {name: each.application if sizes[each.application] > 1 else "" for name, each in self.services.items()}
 
     @cached_property
     def scaled(self) -> Sequence[Service]:
@@ -218,6 +223,11 @@ class FleetViews:
     def declares(self, name: str) -> bool:
         """Whether the registry has a service of this name."""
         return name in self._configuration.current().last_good_fleet.services
+
+    def applications(self, caller: Caller) -> set[str]:
+        """Return the applications that have several services."""
+        require(caller, Role.VIEWER)
+        return set(self._index().applications.values()) - {""}
 
     def groups(self, caller: Caller) -> Sequence[str]:
         """The names of the registry's groups, sorted."""
@@ -533,7 +543,7 @@ class FleetViews:
             warnings.append(
                 "the reconciler is off: nothing is proposed, but approved actions are executed (FLEET_RECONCILER=1)"
             )
-        if configuration.policy.options.allow_self_approval:
+        if configuration.policy.options.allow_self_approval and not self.facts.generated:
             warnings.append("the policy allows people to approve their own requests")
         warnings += self._scaling.warnings(self._index(fleet.services).scaled, reconciler_on=self.facts.reconciler_on)
         warnings += self._neighbours()
@@ -584,11 +594,16 @@ def _add_names(item: core.Service, service: Service, names: Names) -> None:
 
 
 def _by_application(names: list[str], applications: Mapping[str, str], first: Collection[str]) -> list[str]:
-    """Keep each application together, in the place of its most urgent service. Those in `first` lead the others."""
+    """Keep each application together, in the place of its most urgent service. Those in `first` lead the others.
+
+    A service without an application comes before all applications if it is in `first`, and else after them.
+    """
     members: dict[str, list[str]] = {}
     for name in sorted(names, key=first.__contains__, reverse=True):
         members.setdefault(applications[name], []).append(name)
-    return [name for each in members.values() for name in each]
+    alone = members.pop("", [])
+    together = [name for each in members.values() for name in each]
+    return [name for name in alone if name in first] + together + [name for name in alone if name not in first]
 
 
 def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:

@@ -8,9 +8,10 @@ from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.specs.follow import Track
-from fleetwarden.domain.updates.model import UpdateState
+from fleetwarden.domain.updates.changes import Result
+from fleetwarden.domain.updates.model import Choice, UpdateState
 
-__all__ = ["Update", "Updates"]
+__all__ = ["Chosen", "RecentUpdate", "Update", "Updates"]
 
 
 class Update(TypedDict):
@@ -34,6 +35,28 @@ class Update(TypedDict):
     approval: str | None
     command: str
     version_names: NotRequired[dict[str, str]]  # the short names of `running` and `available`
+    notes: NotRequired[str]  # the link to the release notes, or ""
+    choice: NotRequired[Choice | None]  # the decision of a person that holds the available image
+    paused_by: NotRequired[str | None]
+
+
+class RecentUpdate(TypedDict):
+    """A deploy of a service that follows a registry. `before` and `after` are short names, and `notes` may be ""."""
+
+    service: str
+    at: Time
+    before: str
+    after: str
+    outcome: Result
+    notes: str
+    action_id: str | None
+
+
+class Chosen(TypedDict):
+    """The result of a skip, pause or resume."""
+
+    service: str
+    message: str
 
 
 class Updates(TypedDict):
@@ -41,3 +64,4 @@ class Updates(TypedDict):
 
     items: list[Update]
     checking: bool
+    recent: NotRequired[list[RecentUpdate]]  # newest first

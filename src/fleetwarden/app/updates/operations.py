@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.responses import updates as responses
 from fleetwarden.controllers.state.names import version_names
+from fleetwarden.controllers.state.update_choices import all_choices
 from fleetwarden.controllers.updates.controller import REQUESTED_AT
-from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.rollouts.names import Names
+from fleetwarden.domain.updates.changes import available_change, recent_deploys, version_change
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["UpdateOperations", "update_problems"]
 
 PROBLEMS_SHOWN = 5
+RECENT_SHOWN = 20
 _ORDER = {state: place for place, state in enumerate(UpdateState)}
 
 
@@ -27,7 +30,10 @@ class UpdateOperations:
         self._store, self._wake = store, wake
 
     def list(self, caller: Caller, *, named: bool = True) -> responses.Updates:
-        """Every service that follows a registry, those that need attention first. Names cost a read of each history."""
+        """Every service that follows a registry, those that need attention first.
+
+        With `named`, it has short names and the recent updates, which cost a read of each history.
+        """
         require(caller, Role.VIEWER)
         return self._store.read(lambda tx: _listed(tx, named=named))
 
@@ -66,13 +72,36 @@ def _listed(tx: Tx, *, named: bool = True) -> responses.Updates:
     updates = sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
     followed = [repositories.get(name) for name in {each.repository for each in updates} - {""}]
     names = version_names(tx, [each.service for each in updates if named], present=True)
+    paused = {name: each.paused_by for name, each in all_choices(tx).items()}
     return {
-        "items": [_item(each, repositories.get(each.repository), names.get(each.service, {})) for each in updates],
+        "items": [
+            _item(each, repositories.get(each.repository), names.get(each.service, {}), paused.get(each.service, ""))
+            for each in updates
+        ],
+        "recent": _recent(tx, {each.service: each for each in updates}) if named and updates else [],
         "checking": any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed),
     }
 
 
-def _item(update: Update, repository: Repository | None, names: Names) -> responses.Update:
+def _recent(tx: Tx, updates: Mapping[str, Update]) -> list[responses.RecentUpdate]:
+    recent: list[responses.RecentUpdate] = []
+    for history, release, result in recent_deploys(tx.releases.these(list(updates)).values(), RECENT_SHOWN):
+        change = version_change(history, release, updates[history.service])
+        recent.append(
+            {
+                "service": history.service,
+                "at": rfc3339(release.at),
+                "before": change.before,
+                "after": change.after,
+                "outcome": result,
+                "notes": change.notes,
+                "action_id": None if release.action_seq is None else show_id("X", release.action_seq),
+            }
+        )
+    return recent
+
+
+def _item(update: Update, repository: Repository | None, names: Names, paused_by: str) -> responses.Update:
     return {
         "service": update.service,
         "group": update.group,
@@ -89,4 +118,7 @@ def _item(update: Update, repository: Repository | None, names: Names) -> respon
         "approval": update.approval or None,
         "command": update.command,
         "version_names": {each: names[each] for each in (update.running, update.available) if each in names},
+        "notes": available_change(update, names or update.labels).notes,
+        "choice": update.choice,
+        "paused_by": paused_by or None,
     }

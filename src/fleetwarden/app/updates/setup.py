@@ -7,7 +7,9 @@ from collections.abc import Sequence
 
 from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.registries.client import RegistryClient
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.context import Component, ComponentContext
+from fleetwarden.app.updates.choices import UpdateChoices
 from fleetwarden.app.updates.operations import UpdateOperations
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.updates import cleanup
@@ -31,6 +33,7 @@ class Updates(Component):
         self.registry = RegistryClient(config_file(environment), environment, insecure=insecure)
         self._poller = RepositoryPoller(parts.clock, self.registry, self._wake, inline=parts.by_hand)
         self.operations = UpdateOperations(parts.store, self._wake)
+        self.choices = UpdateChoices(CommandGate(parts.store, parts.configuration), self._wake)
         self._controller = UpdateController(
             parts.ids,
             parts.store,

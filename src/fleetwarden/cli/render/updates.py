@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.rollouts.names import short
 from fleetwarden.domain.updates.model import RETRY
-from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_TONES
-from fleetwarden.presentation.times import ago, localised, shown
+from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
+from fleetwarden.presentation.times import localised, shown, since
 
 __all__ = ["show_updates"]
 
@@ -24,7 +24,7 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         screen.line("no service follows a registry: add follow: digest, patch, minor or major to its entry")
         return
     rows = [
-        [each["service"], each["state"], each["track"], ago(each["checked_at"], now), _name(each, "running")]
+        [each["service"], update_state(each), each["track"], since(each["checked_at"], now), _name(each, "running")]
         for each in items
     ]
     screen.table(("SERVICE", "STATE", "TRACK", "CHECKED", "RUNNING"), rows, tones=UPDATE_TONES)
@@ -32,21 +32,46 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         until = f"; {'next try' if each['state'] == 'error' else 'until'} {shown(each['until'], now)}"
         screen.line()
         reason = localised(each["reason"], now) + (until if each["until"] else "")
-        screen.line(f"{each['service']}: {words(reason)}", indent=2, tone=UPDATE_TONES.get(each["state"], ""))
+        screen.line(f"{each['service']}: {words(reason)}", indent=2, tone=UPDATE_TONES.get(update_state(each), ""))
         retries = each["command"] == RETRY or " quarantine clear " in each["command"]
         facts = {
             "New": (new := _name(each, "available")),
             "Version": each["version_label"] != new and each["version_label"],
-            "Source": each["source_label"],
-            "To retry" if retries else "Command": words(each["command"]),
+            "Notes": each.get("notes"),
+            "Source": not each.get("notes") and each["source_label"],
+            "To retry" if retries else "Command": words(_command(each)),
             "Note": " quarantine clear " in each["command"] and SETTINGS_IN_RETRY,
         }
         for name, value in facts.items():
             if value:
                 screen.line(f"  {name:<9}{value}", indent=11)
+    _show_recent(screen, body.get("recent", ()), now)
     if body["checking"]:
         screen.line()
         screen.line("a registry has not answered yet")
+
+
+def _show_recent(screen: Screen, recent: Sequence[Item], now: datetime | None) -> None:
+    if not recent:
+        return
+    rows = [
+        [
+            each["service"],
+            version_pair(each),
+            UPDATE_OUTCOMES[each["outcome"]][0],
+            shown(each["at"], now),
+            each["notes"],
+        ]
+        for each in recent
+    ]
+    screen.line()
+    screen.table(("RECENT", "CHANGE", "OUTCOME", "WHEN", "NOTES"), rows, tones=dict(UPDATE_OUTCOMES.values()))
+
+
+def _command(update: Item) -> str:
+    """Return the command for a person, with the short form in place of a plain deploy of the available image."""
+    plain_deploy = f"fleetwarden deploy {update['service']} {update['available']} --reason …"
+    return f"fleetwarden updates deploy {update['service']}" if update["command"] == plain_deploy else update["command"]
 
 
 def _name(update: Item, field: str) -> str:

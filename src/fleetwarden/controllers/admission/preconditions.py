@@ -18,6 +18,7 @@ from fleetwarden.controllers.state.applications import removed_snapshot
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.remedies import remedy_obstacle
+from fleetwarden.controllers.state.update_choices import objection_to
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
     ActionApproval,
@@ -285,6 +286,11 @@ def no_new_drift(context: PolicyContext, subject: Subject) -> Block | None:
     return subject.blocked(Cause.OUTDATED, drift_reason(context.tx, service, subject.observed))
 
 
+def update_wanted(context: PolicyContext, subject: Subject) -> Block | None:
+    """End an update that a person has skipped or paused since it was requested."""
+    return subject.blocked(Cause.NOT_NEEDED, objection_to(context.tx, subject.request))
+
+
 def action_needed(context: PolicyContext, subject: Subject) -> Block | None:
     """Without a usable observation of the current declaration, this ends nothing."""
     service, request = _service(context, subject), subject.request
@@ -391,6 +397,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (dependencies_ready, _START),
     (no_new_drift, _S.START),
     (action_needed, _S.REVIEW | _DECIDED),
+    (update_wanted, _S.REVIEW | _DECIDED),
     (release_failed, _S.REVIEW | _S.GRANT | _S.START),
     (remedy_wanted, _S.REVIEW | _S.GRANT | _S.START),
     (samples_fresh, _INTENT),

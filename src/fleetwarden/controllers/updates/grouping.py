@@ -23,7 +23,15 @@ from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, target_of
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["application_for", "grouped", "waits_for_set", "with_ahead", "with_jobs", "with_unfollowed"]
+__all__ = [
+    "application_for",
+    "grouped",
+    "waits_for_set",
+    "with_ahead",
+    "with_approve_label",
+    "with_jobs",
+    "with_unfollowed",
+]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
@@ -91,6 +99,19 @@ def with_jobs(request: ActionRequest, member: Candidate) -> ActionRequest:
     return replace(request, evidence=replace(request.evidence, facts=facts))
 
 
+def with_approve_label(request: ActionRequest, member: Candidate) -> ActionRequest:
+    """Return the request with the reason for approval that the service's label gives, if it has that label."""
+    if not member.follower.block.approve:
+        return request
+    known = request.evidence.facts
+    reasons = (_approval_by_label(member), known.get(APPROVAL) or known.get("unconfirmed"))
+    return request.with_fact(APPROVAL, "; and ".join(filter(None, reasons)))
+
+
+def _approval_by_label(member: Candidate) -> str:
+    return "it has the label fleetwarden.approve" if member.follower.block.approve else ""
+
+
 def with_ahead(request: ActionRequest, names: Sequence[str]) -> ActionRequest:
     """Return the request with the services that it catches up with."""
     facts = {**request.evidence.facts, AHEAD: list(names)}
@@ -122,7 +143,7 @@ def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> App
             version=each.update.available,
             workload=_selector(each),
             stepped=each.follower.service.capabilities.stepped,
-            unconfirmed=each.follower.observed.unconfirmed,
+            unconfirmed=each.follower.observed.unconfirmed or _approval_by_label(each),
         )
         for each in members
     ]

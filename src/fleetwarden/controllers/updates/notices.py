@@ -32,11 +32,13 @@ def notify_of_update(tx: Tx, update: Update, before: Update | None) -> None:
     attempted = before is not None and (before.approval or before.state is UpdateState.UPDATING)
     same = same and not (attempted and update.command == RETRY)
     known = as_announced(before, before).announced if before is not None and same else ""
-    if update.state in _FOR_A_PERSON and update.available not in ("", known):
+    if update.state in _FOR_A_PERSON and update.available not in ("", known) and update.choice is None:
         held = ", but held" if update.state is UpdateState.HELD else ""
         summary = f"{update.service}: {abbreviated(update.available)} is available{held}: {update.reason}"
         retry = f"to retry once that is fixed: {RETRY}" if update.command == RETRY else ""
-        _write(tx, update.service, "error" if update.urgency else "info", prose(summary, retry))
+        deployable = update.state is UpdateState.AVAILABLE and update.command
+        deploy = f"to deploy it: fleetwarden updates deploy {update.service}" if deployable else ""
+        _write(tx, update.service, "error" if update.urgency else "info", prose(summary, retry or deploy))
 
 
 def notify_of_repository(tx: Tx, repository: Repository) -> None:

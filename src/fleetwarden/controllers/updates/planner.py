@@ -19,12 +19,14 @@ from fleetwarden.controllers.admission.preconditions import Subject, dependencie
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.state.update_choices import all_choices
 from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
 from fleetwarden.controllers.updates.grouping import (
     application_for,
     grouped,
     waits_for_set,
     with_ahead,
+    with_approve_label,
     with_jobs,
     with_unfollowed,
 )
@@ -46,7 +48,8 @@ from fleetwarden.domain.rollouts.applications import Application, Member, applic
 from fleetwarden.domain.rollouts.releases import Origin
 from fleetwarden.domain.rollouts.watch import Quarantine
 from fleetwarden.domain.updates.candidates import Follower, compared, same_image
-from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState
+from fleetwarden.domain.updates.choices import Choices, held_by_choice, rolled_back_number
+from fleetwarden.domain.updates.model import Choice, Image, Repository, Update, UpdateState
 
 __all__ = ["UpdatePlanner"]
 
@@ -80,6 +83,7 @@ class UpdatePlanner:
         self._requested_at, self._dependencies = requested_at, dependencies
         self._fleet = context.configuration.fleet
         self._quarantines = quarantined_digests(self._tx)
+        self._choices = all_choices(self._tx)
         self._open = self._tx.releases.open()
         self._free = CONCURRENT_MAX - len(self._rolling_out())
         self._chosen: dict[str, ActionRequest] = {}
@@ -129,6 +133,8 @@ class UpdatePlanner:
         for digest, cohort in self._by_digest.items():
             for member in (*cohort, *self._running.get(digest, ())):
                 member.attempt = attempt_of(self._tx, member.follower, {digest}, self._checked_for(member))
+        for member in offered:
+            self._decline_rolled_back(member, before.get(member.name))
         joining = self._join_running_releases()
         moving = [each for each in offered if each.name not in joining]
         ready = [each for each in grouped(moving, self._members.values(), self._stays_behind) if self._may_go(each)]
@@ -142,6 +148,15 @@ class UpdatePlanner:
         polled = member.repository
         awaited = polled is not None and polled.checked_at < self._requested_at and not polled.throttled
         return 0 if awaited else self._requested_at
+
+    def _decline_rolled_back(self, member: Candidate, known: Update | None) -> None:
+        """Decline the offered image if a person has rolled its version back, also if it has been rebuilt since."""
+        if member.attempt.stage not in (Stage.NONE, Stage.DECLINED):
+            return
+        history = self._tx.releases.of(member.name)
+        if number := rolled_back_number(member.update, history, {} if known is None else known.labels):
+            member.attempt = Attempt(stage=Stage.DECLINED, reason=f"{number} was rolled back on {member.name}")
+            member.update = replace(member.update, choice=Choice.ROLLED_BACK)
 
     def _failure(self, image: Image, follower: Follower, repository: Repository) -> Quarantine | None:
         """Return the quarantine of this image on any service, or None."""
@@ -222,6 +237,9 @@ class UpdatePlanner:
         first, fix = members[0], any(map(self._needs_fix, members))
         for member in members:
             member.group = tuple(members)
+            member.update = replace(
+                member.update, moves_with=tuple(each.name for each in members if each is not member)
+            )
             if ahead := self._ahead_of(member):
                 member.urgency = f"{ahead[0]} runs it already"
             elif fix:
@@ -231,7 +249,7 @@ class UpdatePlanner:
             and precheck(self._context, self._request(first, application))[1] is None
         ):
             first.attempt = Attempt()  # its cause has gone, as after an edit of the policy, so the gate withdraws it
-        held = [each for each in members if not self._is_open(each, fix=fix)]
+        held = [each for each in members if self._is_held_by_choice(each) or not self._is_open(each, fix=fix)]
         if not held and (
             waits_for_set(self._tx, self._fleet, members, self._members) or self._waits_for_others(members)
         ):
@@ -247,8 +265,16 @@ class UpdatePlanner:
                 member.set(state, reason)
                 continue
             member.set(state, reason, until=its.until, command=its.command)
-            member.update = replace(member.update, approval=its.approval)
+            member.update = replace(member.update, approval=its.approval, choice=its.choice)
         return not held
+
+    def _is_held_by_choice(self, member: Candidate) -> bool:
+        """Whether a person has skipped the member's image or paused its updates. If so, set its state."""
+        held = held_by_choice(member.update, self._choices.get(member.name, Choices()))
+        if held is None or member.attempt.stage is Stage.IN_PROGRESS:
+            return False
+        member.update = held
+        return True
 
     def _is_left_out(self, member: Candidate, approval: str) -> bool:
         """Whether this approval of the member's group was requested before the member was offered the image."""
@@ -262,6 +288,7 @@ class UpdatePlanner:
         request = with_jobs(self._request_of(member.follower, member.update), member)
         ahead = [name for name in self._ahead_of(member) if not self._members[name].follower.observed.job]
         request = with_ahead(with_unfollowed(request, member, self._followed), ahead)
+        request = with_approve_label(request, member)
         return request if application is None else with_application(request, application)
 
     def _ahead_of(self, member: Candidate) -> list[str]:

@@ -39,7 +39,8 @@ HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to label
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
 SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
 NOTES = "notes"  # the link to the release notes
-_PLAIN = (NOTES,)  # labels that are no blocks of fleet.yml
+APPROVE = "approve"  # each update requires approval
+_PLAIN = (APPROVE, NOTES)  # labels that are no blocks of fleet.yml
 OF_SERVICE = ("follow", "scaling", "watch", "rollout")  # the others are keys of the substrate block
 _SHORT_FORMS = {"follow": "track", "snapshot": "paths"}  # by block: the key that a plain value sets
 _LABEL = re.compile(r"fleetwarden[./](.+)")
@@ -111,13 +112,19 @@ def settings_from(
 
 
 def with_plain_labels(follow: FollowBlock, labels: Mapping[str, str]) -> tuple[FollowBlock, list[str]]:
-    """Return the block with the link of a `notes` label, and a warning if that label is invalid."""
+    """Return the block with the labels `approve` and `notes`, and a warning for each of them that is invalid.
+
+    A mistyped `approve` counts as true, since it was probably meant to.
+    """
     warnings = []
+    approve = as_boolean(labels.get(APPROVE, "false"))
+    if approve is None:
+        warnings.append(f"label {APPROVE} is invalid, so its updates require approval: expected true or false")
     link = unquoted(labels.get(NOTES, ""))
     if link and not is_link(link):
         warnings.append(f"label {NOTES} is ignored: expected a URL such as https://example.com/releases")
         link = ""
-    return replace(follow, notes=link), warnings
+    return replace(follow, approve=approve is not False, notes=link), warnings
 
 
 def _switched(follow: JsonValue, default_track: JsonValue) -> JsonValue:

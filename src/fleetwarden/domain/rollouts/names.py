@@ -9,11 +9,21 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
-from fleetwarden.domain.image_versions import is_date
+from fleetwarden.domain.image_versions import is_date, is_number
 from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference, with_image_id
 from fleetwarden.domain.rollouts.releases import History, Origin
 
-__all__ = ["Names", "is_image", "named", "names_among", "names_of", "short", "version_named", "with_running"]
+__all__ = [
+    "Names",
+    "is_image",
+    "named",
+    "names_among",
+    "names_of",
+    "short",
+    "version_named",
+    "version_number",
+    "with_running",
+]
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
@@ -166,6 +176,16 @@ def _name(reference: Reference, label: str, digest: str) -> str:
     image = reference.path.rpartition("/")[2]
     tagged = ":".join(filter(None, (image, reference.tag)))
     return abbreviated(f"{tagged}@{digest}") if digest else tagged
+
+
+def version_number(version: str, label: str) -> str:
+    """Return the number that a rebuild of this image keeps, such as "1.25.5", or "" if nothing shows one."""
+    reference = parse_reference(version)
+    if reference is None:
+        return ""
+    name = _name(reference, label, "")
+    has_number = (name == label and is_number(label)) or _DOTTED.match(name)
+    return name.removeprefix("v") if has_number else ""
 
 
 def names_among(subject: str, services: Iterable[str], names: Mapping[str, Names]) -> Names:

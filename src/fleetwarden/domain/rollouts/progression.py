@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
-from fleetwarden.domain.images import parse_reference, same_tag
+from fleetwarden.domain.images import digest_in, parse_reference, same_tag
 from fleetwarden.domain.lifecycles import RELEASE, DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
@@ -349,8 +349,8 @@ def _seen_running(release: Release, revision: Revision, running: Running, at: Mi
         release = replace(release, ready_at=at)
     if running.digests and release.origin in (Origin.EXTERNAL, Origin.DEPLOY) and not release.is_rollback:
         release = replace(release, digests=running.digests)
-    made_by_plane = bool(release.action_seq)
-    label = "" if made_by_plane else running.labels.get(revision.definition, release.label)
+    deployed_by_tag = bool(release.action_seq) and not digest_in(release.revision.version)  # the tag may move
+    label = "" if deployed_by_tag else running.labels.get(revision.definition, release.label)
     return replace(release, revision=revision if revision.definition else release.revision, runs=True, label=label)
 
 

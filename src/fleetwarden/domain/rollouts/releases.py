@@ -112,7 +112,7 @@ class Release(Record, omit_defaults=True):
     origin: Origin
     at: Micros  # when its action ended, or else when it began or was found
     pinned: str = ""  # its tag with the digest that ran, where the tag has moved since
-    label: str = ""  # the version label of its image, if the plane has not deployed that image
+    label: str = ""  # the version label of its image, unless the plane has deployed that image by its tag
     digests: tuple[str, ...] = ()  # of a followed image that a person or another tool has released
     action_seq: int | None = None
     undoes: int | None = None  # the number of the release that it rolls back automatically

@@ -49,6 +49,7 @@ class FollowBlock(Record):
     set: str = ""
     notify_only: bool = False
     held: str = ""
+    approve: bool = False  # by a label: each update requires approval, whatever the policy allows
     notes: str = ""  # by a label: the link to the release notes
 
     def selected(self, tags: Iterable[str]) -> list[str]:

@@ -2,13 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from enum import StrEnum, auto
+from itertools import pairwise
+
 from fleetwarden.domain.images import abbreviated, with_image_id
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.names import Names, names_of
-from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
 from fleetwarden.domain.updates.model import Update
 
-__all__ = ["VersionChange", "available_change", "version_change"]
+__all__ = ["Result", "VersionChange", "available_change", "recent_deploys", "version_change"]
+
+
+class Result(StrEnum):
+    """The outcome of a deploy, as a list of recent updates shows it."""
+
+    ROLLING_OUT = auto()
+    WATCHING = auto()
+    UPDATED = auto()
+    FAILED = auto()  # and it still runs
+    UNDONE = auto()  # it failed, and no longer runs
+    HALTED = auto()  # without a verdict on its image, and it still runs
+    ROLLED_BACK = auto()  # although it has not failed itself
+    NOT_APPLIED = auto()  # no replica was changed
 
 
 class VersionChange(Record):
@@ -50,3 +68,33 @@ def _name_of(release: Release, names: Names) -> str:
 
 def _notes(update: Update, version: str) -> str:
     return update.notes.replace("{version}", version.partition("@")[0].partition(" ")[0])
+
+
+def _result_of(release: Release) -> Result:
+    """Return how far a deploy has come, or how it has ended."""
+    if release.phase is Phase.ROLLING:
+        return Result.ROLLING_OUT
+    if release.phase is Phase.WATCHING and release.runs:
+        return Result.WATCHING
+    if release.has_failed and release.cause is not FailureCause.ABORTED:
+        return Result.FAILED if release.runs else Result.UNDONE
+    if release.phase is Phase.CANCELLED:
+        return Result.NOT_APPLIED
+    if release.phase is Phase.FAILED and release.runs:
+        return Result.HALTED
+    if release.phase in (Phase.ROLLED_BACK, Phase.FAILED) or release.recalled:
+        return Result.ROLLED_BACK
+    return Result.UPDATED
+
+
+def recent_deploys(histories: Iterable[History], most: int) -> list[tuple[History, Release, Result]]:
+    """Return the newest deploys of these services, newest first, each with its result."""
+    found = []
+    for history in histories:
+        taken_back = {each.number for later, each in pairwise(history.effective) if later.is_rollback}
+        for release in (each for each in history.releases if each.is_deploy):
+            result = _result_of(release)
+            if result is Result.UPDATED and release.number in taken_back:  # after its watch had passed
+                result = Result.ROLLED_BACK
+            found.append((history, release, result))
+    return sorted(found, key=lambda each: (-each[1].at, each[0].service))[:most]

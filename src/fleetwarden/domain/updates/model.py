@@ -12,7 +12,7 @@ from fleetwarden.domain.image_versions import best_label
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
-__all__ = ["RETRY", "Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_known_images"]
+__all__ = ["RETRY", "Choice", "Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_known_images"]
 
 LABELS_MAX = 20
 RETRY = "fleetwarden updates check"  # the command of an update whose attempt has changed nothing
@@ -107,6 +107,14 @@ class UpdateState(StrEnum):
     CURRENT = auto()
 
 
+class Choice(StrEnum):
+    """The decision of a person that holds an update."""
+
+    PAUSED = auto()
+    SKIPPED = auto()
+    ROLLED_BACK = auto()
+
+
 class Update(Record):
     """The state of one service. `available` is the pinned reference of the new image, or "".
 
@@ -136,6 +144,8 @@ class Update(Record):
     verified: tuple[str, ...] = ()
     announced: str = ""
     urgency: str = ""  # why it should not wait, if policy has delayed it
+    choice: Choice | None = None  # its own, or that of a service that it moves with
+    moves_with: tuple[str, ...] = ()  # the other services that take the available image together with it
     mislabelled: bool = False  # an invalid label keeps it from following
 
 

@@ -12,6 +12,7 @@ from markupsafe import Markup
 from fleetwarden.app.responses import core
 from fleetwarden.domain.images import with_image_id
 from fleetwarden.domain.rollouts.names import Names, short
+from fleetwarden.domain.rollouts.revisions import known_from
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
@@ -45,6 +46,7 @@ __all__ = [
     "megabytes",
     "outcome_in_words",
     "policy_approvers",
+    "policy_reason",
     "ready",
     "seen_in_words",
     "service_state",
@@ -282,6 +284,14 @@ def change(request: Item) -> str:
             version for version in running or [before.get("version") or "unknown"] if version != params["version"]
         )
         if not old and params.get("definition") and request["kind"] == "rollback_service":
+            earlier = with_image_id(params["version"], params["definition"])
+            images = (
+                with_image_id(params["version"], each.revision.definition)
+                for each in known_from(before)
+                if each.replicas
+            )
+            if left := [each for each in dict.fromkeys(images) if each not in (earlier, params["version"])]:
+                return f"{', '.join(left)} → {earlier}"  # another tool has moved the tag
             revision = params["definition"].removeprefix("sha256:")[:8]
             return f"an earlier image or definition ({revision}) of version {params['version']}"
         if not old:
@@ -292,6 +302,13 @@ def change(request: Item) -> str:
     if "replicas" in params or request["kind"] == "stop_service":
         return f"{before.get('total', '?')} → {params.get('replicas', 0)} replicas"
     return "count and version stay as they are" if request["kind"] == "restart_service" else ""
+
+
+def policy_reason(reason: str, request: Item) -> str:
+    """Return the reason of a policy's verdict without the risk, which the same page shows in a line of its own."""
+    evidence = request["evidence"]
+    risk = evidence.get("approval") or (request["kind"] == "deploy_service" and evidence.get("unconfirmed"))
+    return (reason.replace(f": {risk}", "") if risk else reason).removesuffix(": approve or reject it")
 
 
 def budget(numbers: Item) -> str:

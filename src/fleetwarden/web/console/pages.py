@@ -144,6 +144,7 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
         "offset": offset,
         "size": SERVICES_SHOWN,
         "groups": plane.fleet.groups(caller),
+        "applications": plane.fleet.applications(caller),
         "incidents": [(incident, steps.of(incident)) for incident in opened[:INCIDENTS_SHOWN]],
         "more_incidents": len(opened) > INCIDENTS_SHOWN,
         "updates": _updates(plane, caller),
@@ -153,16 +154,21 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
 
 @_page("/updates", "updates.html")
 def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
-    found, status = plane.remedies.updates.operations.list(caller, named=False), plane.fleet.plane_status(caller)
+    found, status = plane.remedies.updates.operations.list(caller), plane.fleet.plane_status(caller)
     names = plane.versions.names(caller, [each["service"] for each in found["items"]])
     return {**found, "status": status, "names": names, "pending": Steps(plane, caller, status).pending}
 
 
 def _updates(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, Any]]:
     """By service, for those that have a new image."""
+    return {name: each for name, each in _followers(plane, caller).items() if each["available"]}
+
+
+def _followers(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, Any]]:
+    """Return the update state of each service that follows a registry."""
     updates = plane.remedies.updates
     items = updates.operations.list(caller, named=False)["items"] if updates.in_use() else ()
-    return {each["service"]: each for each in items if each["available"]}
+    return {each["service"]: each for each in items}
 
 
 @_page("/incidents", "incidents.html")
@@ -209,13 +215,15 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
     entries = plane.history.of(caller, name, limit=3 * HISTORY_SHOWN)["items"]
     span_s = 3600 if query.get("span") == "hour" else SPAN_S
     figures, usage_problem = plane.replicas.of(caller, name)
+    follower = _followers(plane, caller).get(name)
     current, steps = views.of_service(caller, name), Steps(plane, caller, status)
     return {
         "status": status,
         "service": item,
         "incidents": [] if current is None else [(current, steps.of(current))],
         "request": item["approval"] and steps.pending.get(item["approval"]["short_id"]),
-        "update": _updates(plane, caller).get(name),
+        "follower": follower,
+        "update": follower if follower and follower["available"] else None,
         "versions": (versions := plane.versions.of(caller, name)),
         "names": versions.get("version_names", {}),
         "releases": plane.versions.releases(caller, name),

@@ -189,6 +189,20 @@ def _check_updates(request: Request, caller: Caller, _: Form) -> str:
     return "The registries are being asked."
 
 
+@_form("/page/update")
+def _choose_update(request: Request, caller: Caller, form: Form) -> str:
+    """Skip a service's available update, or pause or resume its updates."""
+    choices, name = plane_of(request).remedies.updates.choices, form.get("target", "")
+    match form.get("choice"):
+        case "skip":
+            return f"{choices.skip(caller, name, image=form.get('image', ''))['message']}."
+        case "pause":
+            return f"{choices.pause(caller, name)['message']}."
+        case "resume":
+            return f"{choices.resume(caller, name)['message']}."
+    raise Malformed("the form names no choice", hint="nothing was changed")
+
+
 @_form("/page/quarantine")
 def _clear_quarantine(request: Request, caller: Caller, form: Form) -> str:
     name = form.get("target", "")

@@ -147,7 +147,7 @@ def test_an_edited_env_file_counts_as_a_change_and_a_restart_reports_the_skipped
     up(rig, tmp_path, {"env_file": "app.env", **HOOKED})
     (tmp_path / "app.env").write_text("A=2\n")
     observed = bench.see(bench.service())
-    assert "have changed since it was created" in observed.unconfirmed
+    assert observed.unconfirmed.startswith("its Compose file has changes that are not applied: run `docker compose up")
     assert "hooks are skipped (post_start)" in str(observed.side_effects[Kind.RESTART])
     for params in ({}, {"replica": "web-web-1"}):
         outcome = bench.act(Kind.RESTART, bench.service(), **params)

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.adapters.substrates.docker.actions.order import starts_first, wants_start_first, why_no_second_copy
-from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared, files_of
+from fleetwarden.adapters.substrates.docker.compose.compose_files import CHANGED, Declared, files_of
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
 from fleetwarden.adapters.substrates.docker.data.backup import before_of, skipped_backup
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
@@ -139,6 +139,16 @@ def _lost_in_clone(service: Service, replicas: Sequence[Replica], declared: Decl
         or spec_of(service).trust_clone
     ):
         return ""
+    if declared.problem.startswith(CHANGED):
+        return _unapplied_edit(declared)
     lost = "hooks, inline configs and secrets outside /run/secrets would be lost"
     remedy = "to accept that, set trust_clone: true in its selector or docker block, or FLEET_TRUST_CLONE"
     return f"{declared.problem}, so any {lost}, and {_FOLLOWS} ({remedy})"
+
+
+def _unapplied_edit(declared: Declared) -> str:
+    """Return the reason for approval after an edit of the files. It names only what this service would lose."""
+    problem = "its Compose file has changes that are not applied" if declared.problem == CHANGED else declared.problem
+    has_extras = declared.skipped_hooks or declared.has_pre_start or declared.copied
+    extras = " and without its hooks and inline configs" if has_extras else ""
+    return f"{problem}: run `docker compose up -d`, or approve to update without them{extras}"

@@ -11,7 +11,7 @@ from fleetwarden.cli.commands.changes.action import SHORT, submit
 from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 
-__all__ = ["deploy", "restart", "rollback", "scale", "start", "stop"]
+__all__ = ["REASON", "BreakGlass", "Reason", "Wait", "deploy", "restart", "rollback", "scale", "start", "stop"]
 
 REASON = "requested from the command line"
 Reason = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]

@@ -30,7 +30,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
 
-__all__ = ["UNANSWERED", "ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
+__all__ = ["CHANGED", "UNANSWERED", "ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
 
 RUN_S = 15.0  # for all commands within a step, which has 20 s
 WAIT_S = 6.0  # for a resolution, which then goes on in the background
@@ -39,6 +39,7 @@ RETRY_S = 10.0
 KNOWN_MAX = 2_000
 UNANSWERED = "docker compose config has not answered yet"
 _NO_CLI = "the plane has no docker compose command, or one that is too old"
+CHANGED = "its Compose files or their variables have changed since it was created"
 _UNREADABLE = "the output of docker compose config cannot be read; update Compose"
 _UNHASHED = [  # by ever older versions
     ("build", "pull_policy", "scale", *more) for more in (("depends_on", "profiles"), ("depends_on",), ())
@@ -320,7 +321,7 @@ class ComposeFiles:
 
 
 def _changed(container: Container) -> str:
-    problem = "its Compose files or their variables have changed since it was created"
+    problem = CHANGED
     with suppress(OSError):
         if any(re.search(rb"~/|\$\{?HOME\b", Path(file).read_bytes()) for file in files_of(container)):
             return f"{problem}, or they name another home folder (then give the plane that HOME)"

@@ -1,0 +1,171 @@
+"""A person's pause, skip and rollback hold updates, and the label `approve` makes them ask."""
+
+import pytest
+from msgspec.structs import replace
+
+from fleetwarden.app.actions.approvals import NotExecuted
+from fleetwarden.app.auth.identity import Forbidden
+from fleetwarden.domain.errors import NotFound, Refused
+from fleetwarden.ports.stores import Page
+from tests.app.test_updates import ADMIN, Fleet
+from tests.registries import FakeRegistry
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def fleet(tmp_path):
+    with FakeRegistry() as registry:
+        made = Fleet(tmp_path, registry)
+        yield made
+        made.stop()
+
+
+def choices(fleet):
+    return fleet.plane.remedies.updates.choices
+
+
+def rebuild(fleet, version):
+    return f"{fleet.image}:latest@{fleet.registry.push('shop', 'latest', version, built='2026-02-02')}"
+
+
+def recent(fleet):
+    found = fleet.plane.remedies.updates.operations.list(ADMIN)["recent"]
+    return [(each["before"], each["after"], each["outcome"]) for each in found]
+
+
+def test_a_pause_holds_one_service_silently_across_a_restart_until_it_is_resumed(fleet):
+    fleet.start("a", "b")
+    choices(fleet).pause(ADMIN, "a", reason="month end")
+    fleet.restart()
+    new = fleet.push("2")
+    fleet.run(20)
+    assert (fleet.deployed(), fleet.updates()["a"]["choice"], fleet.notices()) == (["b"], "paused", [])
+    choices(fleet).resume(ADMIN, "a")
+    fleet.run(10)
+    assert fleet.running("a") == new
+    entries = fleet.plane.store.read(lambda tx: tx.journal.list(Page(kind="update")))
+    assert [(each.actor, each.summary) for each in entries] == [
+        (ADMIN.person, "The updates of a are resumed"),
+        (ADMIN.person, "The updates of a are paused: month end"),
+    ]
+    with pytest.raises(NotFound, match="not paused"):
+        choices(fleet).resume(ADMIN, "a")
+
+
+def test_a_skip_withdraws_the_approval_and_covers_a_rebuild_but_no_later_version(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    fleet.push("1.25.5")
+    fleet.run()
+    choices(fleet).skip(ADMIN, "web")
+    fleet.run()
+    assert (fleet.pending(), fleet.updates()["web"]["choice"]) == ([], "skipped")
+    rebuilt = rebuild(fleet, "1.25.5")
+    fleet.run(10)
+    assert (fleet.pending(), fleet.updates()["web"]["available"], fleet.notices()) == ([], rebuilt, [])
+    later = fleet.push("1.25.6")
+    fleet.run(10)
+    assert [each.request.params["version"] for each in fleet.pending()] == [later]
+
+
+def test_an_approval_that_is_granted_after_a_pause_deploys_nothing(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    fleet.push("2")
+    fleet.run()
+    choices(fleet).pause(ADMIN, "web")
+    with pytest.raises(NotExecuted, match="paused the updates of web"):
+        fleet.answer("approved")
+    fleet.run(10)
+    assert fleet.deployed() == []
+
+
+def test_a_skipped_rebuild_of_the_running_number_holds_only_that_image(fleet):
+    fleet.start(tag="1.25", min_age_s=10)
+    fleet.push("1.25", "1.25")
+    fleet.run()
+    choices(fleet).skip(ADMIN, "web")
+    fleet.run(14)
+    assert fleet.deployed() == []
+    fleet.registry.push("shop", "1.25", "1.25", built="2026-02-02")
+    fleet.run(20)
+    assert fleet.deployed() == ["web"]
+
+
+def test_a_skip_of_an_image_that_is_no_longer_offered_is_refused(fleet):
+    fleet.start(notify_only=True)
+    seen = fleet.push("2")
+    fleet.run()
+    fleet.push("3")
+    fleet.run()
+    with pytest.raises(Refused, match="another image"):
+        choices(fleet).skip(ADMIN, "web", image=seen)
+
+
+def test_a_version_that_a_person_rolled_back_stays_held_when_it_is_rebuilt(fleet):
+    fleet.start()
+    for version in ("1.25.4", "1.25.5"):
+        fleet.push(version)
+        fleet.run(20)
+    fleet.plane.proposing.propose(ADMIN, kind="rollback_service", target="web", params={}, reason="test")
+    fleet.run(20)
+    rebuilt = rebuild(fleet, "1.25.5")
+    fleet.run(20)
+    assert (fleet.deployed(rebuilt), fleet.state()) == ([], ("held", "1.25.5 was rolled back on web"))
+    assert fleet.notices() == []
+    fleet.push("1.25.6")
+    fleet.run(20)
+    assert recent(fleet) == [
+        ("1.25.4", "1.25.6", "updated"),
+        ("1.25.4", "1.25.5", "rolled_back"),
+        ("first", "1.25.4", "updated"),
+    ]
+
+
+def test_a_rebuild_may_fix_a_release_that_failed(fleet):
+    fleet.start()
+    fleet.push("1.25.5", broken=True)
+    fleet.run(24)
+    rebuilt = rebuild(fleet, "1.25.5")
+    fleet.run(24)
+    assert (fleet.running(), [outcome for *_, outcome in recent(fleet)]) == (rebuilt, ["updated", "undone"])
+
+
+def test_a_pause_holds_a_whole_application_and_needs_the_role_for_each_member_to_end(fleet):
+    fleet.start("a", "b", set="shop", entries={"a": {"group": "staging"}})
+    staging = replace(ADMIN, roles=("operator:staging",))
+    choices(fleet).pause(staging, "a")
+    fleet.push("2")
+    fleet.run(10)
+    assert (fleet.deployed(), fleet.updates()["b"]["choice"], fleet.notices()) == ([], "paused", [])
+    with pytest.raises(Forbidden, match="without a group"):
+        choices(fleet).resume(staging, "a")
+
+
+def test_the_update_after_a_resume_is_judged_as_its_callers(fleet):
+    fleet.policy({"source": "operator", "tier": "approval_required"})
+    fleet.start()
+    choices(fleet).pause(ADMIN, "web")
+    fleet.push("2")
+    fleet.run()
+    choices(fleet).resume(replace(ADMIN, person="operator", roles=("operator",)), "web")
+    fleet.run()
+    assert (fleet.deployed(), [each.request.requested_by for each in fleet.pending()]) == ([], ["operator"])
+
+
+@pytest.mark.parametrize("labelled", ["a", "b"])
+def test_the_approve_label_of_any_member_asks_once_for_its_application(fleet, monkeypatch, labelled):
+    fleet.start("a", "b", set="shop")
+    files = fleet.plane.configuration.current()
+    service = files.fleet.services[labelled]
+    services = {**files.fleet.services, labelled: replace(service, follow=replace(service.follow, approve=True))}
+    declared = replace(files.fleet, services=services)
+    files = replace(files, fleet=declared, last_good_fleet=declared)
+    monkeypatch.setattr(fleet.plane.configuration, "current", lambda: files)
+    fleet.push("2")
+    fleet.run(10)
+    assert (fleet.deployed(), len(fleet.pending())) == ([], 1)
+    fleet.answer("approved")
+    fleet.run(30)
+    assert (sorted(fleet.deployed()), fleet.pending()) == (["a", "b"], [])
