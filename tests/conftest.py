@@ -119,10 +119,11 @@ def docker_engine():
 @pytest.fixture
 def rig(docker_engine, monkeypatch):
     """An empty private Docker engine, started once per worker; mark its tests `@pytest.mark.needs("docker")`."""
-    from fleetwarden.adapters.substrates.docker.compose import compose_files
+    from fleetwarden.adapters.substrates.docker.compose import compose_files, tag_writer
 
     for limit in ("WAIT_S", "RUN_S"):  # a plane retries if Compose is slow, but a test that calls the adapter does not
         monkeypatch.setattr(compose_files, limit, compose_files.RESOLVE_S)
+    monkeypatch.setattr(tag_writer, "WRITE_S", compose_files.RESOLVE_S)
     yield docker_engine
     docker_engine.clear()
 

@@ -580,6 +580,9 @@ class ObservedService(Record, gc=False):
     stepping: bool = False  # the plane is rolling it out, so its replicas are repaired one by one
     warning: str = ""  # a problem that its status does not show
     image: RunningImage | None = None  # always reported for a service that follows a registry
+    # For such a service: the image that its own files name now, such as its Compose file, or "" if that is unknown.
+    named_image: str = ""
+    reading_files: bool = False  # those files have changed, and are still being resolved
     application: str = ""  # identifies its Compose project or Swarm stack
     siblings: tuple[str, ...] = ()  # the selectors of the other workloads there that run its image
     unrun_jobs: tuple[str, ...] = ()  # in a set: those of the awaited jobs of other images that have yet to run

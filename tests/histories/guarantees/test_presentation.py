@@ -10,6 +10,7 @@ import pytest
 from msgspec import Raw, structs
 
 from fleetwarden.adapters.notifications.channel import AppriseService
+from fleetwarden.adapters.substrates.docker import diagnosis
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles, Declared
 from fleetwarden.cli.context import Call
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -390,6 +391,7 @@ def test_a_later_page_of_a_storm_omits_the_cause_of_a_service_that_has_recovered
 
 def local_doctor(world, monkeypatch):
     monkeypatch.setattr(ComposeFiles, "declared", lambda *_, **__: Declared(image="web:0.9"))
+    monkeypatch.setattr(diagnosis, "_has_changed_tag", lambda *_: True)  # as on a version track
     monkeypatch.setattr(Call, "names_a_plane", False)  # as on the plane's own host
     monkeypatch.setattr(Call, "remote_if_ready", lambda _: world)
     return lambda: world.command("doctor", "--config", str(world.folder))[1]

@@ -18,7 +18,6 @@ from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
 __all__ = ["generate", "time_zone"]
 
-_TRUST_CLONE = "trust_clone"
 _PLAIN = re.compile(r"[\w/.:,@-]+")
 _TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, window_s: 1h}"
 _ALL = "blast_radius: {max_targets: 500, window_s: 1h}"
@@ -31,8 +30,9 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
         hint = f"for another source, write files: fleetwarden init --from {source}"
         raise Misconfigured(f"--from {source} cannot run from labels; expected {' or '.join(known)}", hint=hint)
     flags = getattr(provider, "selector_flags", {}).get(source, ())
-    if settings.fleet_trust_clone and _TRUST_CLONE not in flags:
-        raise Misconfigured(f"FLEET_TRUST_CLONE does not apply to {source}", hint="remove it")
+    for flag, (variable, is_set) in _optional_flags(settings).items():
+        if is_set and flag not in flags:
+            raise Misconfigured(f"{variable} does not apply to {source}", hint="remove it")
     carried = CarriedOver(settings, environment)
     urls = notify_targets(settings).urls
     targets = "".join(f"  {name}: {{url_file: {name}.url, repeats: false}}\n" for name in urls)
@@ -50,6 +50,14 @@ def time_zone(environment: Mapping[str, str]) -> str:
     return unquoted(environment.get("TZ", "")).removeprefix(":") or "UTC"
 
 
+def _optional_flags(settings: Settings) -> dict[str, tuple[str, bool]]:
+    """Return the selector's flags that a variable has to switch on, each with that variable and its value."""
+    return {
+        "trust_clone": ("FLEET_TRUST_CLONE", settings.fleet_trust_clone),
+        "write_tag": ("FLEET_WRITE_TAGS", settings.fleet_write_tags),
+    }
+
+
 def _registry(source: str, flags: Sequence[str], settings: Settings, carried: CarriedOver) -> str:
     opt_in = ", ".join(each for each in (HEAL, UPDATE) if each not in carried.unlabelled)
     follow = f"interval_s: {settings.fleet_update_interval:.12g}" + ", notify_only: true" * carried.notify_only
@@ -59,7 +67,8 @@ def _registry(source: str, flags: Sequence[str], settings: Settings, carried: Ca
         f"follow: {{track: digest, {follow}}}  # unless a label names a track",
         *(f"{key}: {json.dumps(value)}" for key, value in carried.narrowing.items()),
     ]
-    lines += [f"{flag}: {str(flag != _TRUST_CLONE or settings.fleet_trust_clone).lower()}" for flag in flags]
+    switched_off = {flag for flag, (_, is_set) in _optional_flags(settings).items() if not is_set}
+    lines += [f"{flag}: {json.dumps(flag not in switched_off)}" for flag in flags]
     return "version: 1\n\ndiscover:\n  - " + "\n    ".join(lines) + "\n"
 
 

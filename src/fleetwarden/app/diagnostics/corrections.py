@@ -668,6 +668,13 @@ CORRECTIONS = (
         affects=lambda subject: bool(subject.service.match),
     ),
     Correction(
+        code="pinned_tag",
+        release="0.5.0",
+        wrong="an update went ahead although the Compose file had been changed to another tag",
+        right="that update is held",
+        affects=lambda subject: subject.observed is not None and bool(subject.observed.named_image),
+    ),
+    Correction(
         code="closed_port",
         release="0.5.0",
         wrong="a release without a health check passed its watch although it never opened its published port",

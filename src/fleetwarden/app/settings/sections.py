@@ -247,6 +247,11 @@ class LabelSettings(BaseModel):
         description="With `up --from`: also update a Compose service unasked whose "
         "[files the plane cannot read](docker.md#compose-files).",
     )
+    fleet_write_tags: bool = Field(
+        default=False,
+        alias="FLEET_WRITE_TAGS",
+        description="With `up --from`: [write an update's tag](docker.md#writing-tags) into the Compose file.",
+    )
 
 
 class SignOnSettings(BaseModel):

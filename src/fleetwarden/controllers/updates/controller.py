@@ -29,6 +29,7 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.rollouts.applications import application_of, request_of_member
 from fleetwarden.domain.rollouts.releases import REPLACES
+from fleetwarden.domain.rollouts.versions import NAMED_IMAGE
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower, follower_of
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState, with_known_images
@@ -196,6 +197,8 @@ class UpdateController:
             acting=self._acting,
         )
         facts = {**request.evidence.facts, REPLACES: follower.observed.version}
+        if follower.observed.named_image:
+            facts[NAMED_IMAGE] = follower.observed.named_image
         return replace(request, evidence=replace(request.evidence, facts=facts))
 
     def _admit(self, request: ActionRequest, fence: LeaseFence) -> None:

@@ -50,6 +50,7 @@ from fleetwarden.domain.rollouts.watch import Quarantine
 from fleetwarden.domain.updates.candidates import Follower, compared, same_image
 from fleetwarden.domain.updates.choices import Choices, held_by_choice, rolled_back_number
 from fleetwarden.domain.updates.model import Choice, Image, Repository, Update, UpdateState
+from fleetwarden.domain.updates.pins import pin_in_file
 
 __all__ = ["UpdatePlanner"]
 
@@ -415,9 +416,8 @@ class UpdatePlanner:
             member.set(UpdateState.AVAILABLE, reason, command=member.by_hand)
         elif member.follower.block.held:
             member.set(UpdateState.HELD, member.follower.block.held, command=member.by_hand)
-        elif self._is_pinned(member.follower):
-            reason = "its image is pinned to a digest: remove that, or set follow on the service itself"
-            member.set(UpdateState.HELD, reason)
+        elif pin := self._pin(member.follower):
+            member.set(*pin)
         elif not _is_running(member.follower):
             member.set(UpdateState.HELD, "it is not running")
         elif reason := self._earlier_change(member, fix=fix):
@@ -430,6 +430,16 @@ class UpdatePlanner:
         else:
             return True
         return False
+
+    def _pin(self, follower: Follower) -> tuple[UpdateState, str] | None:
+        """Return the state and reason of an update that a person's choice of image holds, or may hold. Else None."""
+        if self._is_pinned(follower):
+            return UpdateState.HELD, "its image is pinned to a digest: remove that, or set follow on the service itself"
+        if follower.observed.reading_files:
+            return UpdateState.WAITING, "its Compose files are being read"
+        history = self._tx.releases.of(follower.service.name)
+        reason = pin_in_file(follower.observed.named_image, follower.reference, history)
+        return (UpdateState.HELD, reason) if reason else None
 
     def _is_pinned(self, follower: Follower) -> bool:
         """Whether the user has pinned the image to a digest. A selector's `follow` does not undo that choice."""

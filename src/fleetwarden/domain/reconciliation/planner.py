@@ -66,6 +66,7 @@ __all__ = [
 LISTED_MAX = 20
 _KEPT = (
     versions.JOB_IMAGES,
+    versions.NAMED_IMAGE,
     "scaling",
     impact.FACT,
     releases.APPROVAL,

@@ -26,6 +26,7 @@ __all__ = [
     "JOB_IMAGES",
     "JOB_UNAVAILABLE",
     "MEMBER_FAILED",
+    "NAMED_IMAGE",
     "NOT_UP",
     "ROLLOUTS",
     "RUN_JOB_BY_HAND",
@@ -57,6 +58,7 @@ NOT_UP, CHECK_FAILED, ABORTED, JOB_FAILED = "not_up", "check_failed", "aborted",
 MEMBER_FAILED = "member_failed"  # another service of its application
 SUPERSEDED, SHARED_OUTAGE, FORBIDDEN = "superseded", "shared_outage", "forbidden"
 TARGET_CHANGED = "target_changed"  # a person or another tool has stopped or removed a replica
+NAMED_IMAGE = "named_image"  # in the evidence of an update: the image that the service's files named at its proposal
 JOB_IMAGES = "job_images"  # in the evidence of an update: the new images of the jobs of its set, by workload
 RUN_JOB_BY_HAND = (
     "first back up its data, put its new tag into each Compose file that names it, "

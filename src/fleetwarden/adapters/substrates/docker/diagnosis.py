@@ -16,13 +16,15 @@ from fleetwarden.adapters.substrates.docker.observation.secrets import container
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.side_effects import outdated_file, unconfirmed
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
+from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD, Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.domain.availability.crash_loops import LONG_RUN
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.redaction import withheld
+from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.sets import left_behind
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice, KeepAdvice
 
@@ -90,8 +92,19 @@ def _deploy_risks(
     if service.follow and (behind := [each for each in siblings(first, endpoint) if each not in followed]):
         yield (ApprovalAdvice if service.rollout.runs_jobs else Advice)(f"{service.name}: {left_behind(behind)}")
     crashed = first.restart_count and endpoint.clock.now() - first.started_at < LONG_RUN
-    if first.serving and not crashed and (outdated := outdated_file(service, first, declared)):
+    if (
+        first.serving
+        and not crashed
+        and _has_changed_tag(service, first)
+        and (outdated := outdated_file(service, first, declared))
+    ):
         yield KeepAdvice(f"{service.name}: {outdated}")
+
+
+def _has_changed_tag(service: Service, container: Container) -> bool:
+    """Whether the plane may have given the container its tag. Otherwise, another tag in the file is a person's pin."""
+    keeps_tag = service.follow is not None and service.follow.track is Track.DIGEST and digest_in(container.version)
+    return labels.ACTION in container.labels and not keeps_tag
 
 
 def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:

@@ -48,6 +48,7 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService,
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
 
@@ -215,11 +216,7 @@ class DockerFleetObserver:
             if starts_first(service, replicas[0].container, declared):
                 observed = replace(observed, ready_in_rollout=observed.ready)
             if service.follow is not None:
-                project = replicas[0].container.labels.get(f"{COMPOSE}project", "")
-                observed = replace(observed, image=image_of_containers(endpoint, replicas))
-                observed = replace(observed, application=_application(spec, project))
-                unrun = unrun_jobs(replicas[0].container, endpoint) if service.follow.set else ()
-                observed = replace(observed, siblings=siblings(replicas[0].container, endpoint), unrun_jobs=unrun)
+                observed = _with_image(endpoint, spec, service.follow, observed, replicas)
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
             observed = replace(observed, restore_points=points, snapshots=_snapshots(endpoint, service))
@@ -336,6 +333,23 @@ def _declared(endpoint: Endpoint, service: Service, replicas: Sequence[Replica],
     ):
         endpoint.examine(spec_of(service), replicas)
     return endpoint.compose.declared(first) if alone else endpoint.compose.known(first)
+
+
+def _with_image(
+    endpoint: Endpoint, spec: DockerSpec, follow: FollowBlock, observed: ObservedService, replicas: Sequence[Replica]
+) -> ObservedService:
+    """Add what the updates of a service depend on: its image, the one that its files name, and its project."""
+    first = replicas[0].container
+    named = endpoint.named_images.of(first)
+    return replace(
+        observed,
+        image=image_of_containers(endpoint, replicas),
+        named_image=named or "",
+        reading_files=named is None,
+        application=_application(spec, first.labels.get(f"{COMPOSE}project", "")),
+        siblings=siblings(first, endpoint),
+        unrun_jobs=unrun_jobs(first, endpoint) if follow.set else (),
+    )
 
 
 def _with_start_periods(endpoint: Endpoint, observed: ObservedService, swarm: SwarmService) -> ObservedService:

@@ -22,7 +22,7 @@ class DockerProvider:
     capabilities = CONTAINERS
     discovers = opt_in_sources = ("docker", "swarm")
     selector_flags: ClassVar[Mapping[str, Sequence[str]]] = {
-        "docker": ("trust_clone", "hooks", "guard_folders"),
+        "docker": ("trust_clone", "write_tag", "hooks", "guard_folders"),
         "swarm": ("registry_auth",),
     }
 

@@ -47,11 +47,8 @@ def side_effects(
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
     if service.rollout.snapshot is not None:
         deploy.append("every replica stops while its data is copied")
-    if service.follow is not None and service.follow.track is Track.DIGEST and not spec.override_file:
-        deploy += ["docker compose up would undo it until every replica is ready"] * (NUMBER in first.labels)
-    elif not spec.override_file and NUMBER in first.labels:
-        files = ", ".join(file for file in files_of(first) if file != "-") or "its file"
-        deploy.append(f"docker compose up returns to the image in {files}: edit that, or use docker.override_file")
+    if NUMBER in first.labels and not spec.override_file:
+        deploy.append(_effect_of_compose_up(service, first))
     if _keeps_old_defaults(replicas, declared, endpoint):
         deploy.append(_KEPT)
     elif NUMBER not in first.labels:
@@ -75,6 +72,16 @@ def side_effects(
         effects |= {kind: (*effects[kind], moved) for kind in effects.keys() - {Kind.SCALE}}
     kinds = (Kind.RESTART, Kind.START, Kind.DEPLOY, Kind.ROLLBACK) if notes else ()
     return effects | {kind: (*effects.get(kind, ()), *notes) for kind in kinds}
+
+
+def _effect_of_compose_up(service: Service, container: Container) -> str:
+    """Return how a deploy relates to the image in the service's Compose files."""
+    if service.follow is not None and service.follow.track is Track.DIGEST:
+        return "docker compose up would undo it until every replica is ready"
+    files = ", ".join(file for file in files_of(container) if file != "-") or "its file"
+    if spec_of(service).write_tag:
+        return f"its tag is written into {files} or its env file, if one line supplies that tag"
+    return f"docker compose up returns to the image in {files}: edit that, or use docker.override_file"
 
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:

@@ -34,7 +34,7 @@ _REFERENCE = re.compile(r"\w[\w.:-]*(/\w[\w.:-]*)*(@sha256:[0-9a-f]{64})?", re.A
 _WORKLOADS = ("container", "compose", "swarm")
 _FLAGS = ("hooks", "heal", "guard_folders")
 _SWARM_ONLY = ("self_healing_s", "registry_auth")
-_COMPOSE_ONLY = ("override_file", "trust_clone")
+_COMPOSE_ONLY = ("override_file", "trust_clone", "write_tag")
 _EXPECTED = "expected either {container: NAME} or {compose: {project: NAME, service: NAME}} or {swarm: NAME}"
 
 
@@ -53,6 +53,7 @@ class DockerSpec(Record):
     health: HealthCheck = HealthCheck()  # run by the plane, in place of the image's HEALTHCHECK
     folder: str = ""  # where a health command runs
     override_file: str = ""  # a Compose file that the plane keeps current with the image that it deploys
+    write_tag: bool = False  # a deploy or rollback to another tag edits the line that supplies the tag
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
     hooks: bool = False  # its labels may set a backup, which runs in its own container
     heal: bool = True  # otherwise only a person has it restarted
@@ -151,16 +152,21 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         if (file := keys.get("override_file")) is not None
         else "",
         trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
+        write_tag="write_tag" in keys and keys["write_tag"].value is True,
         hooks="hooks" in keys and keys["hooks"].value is True,
         guard_folders="guard_folders" in keys and keys["guard_folders"].value is True,
         heal="heal" not in keys or keys["heal"].value is not False,
     )
-    for flag in ("registry_auth", "trust_clone", *_FLAGS):
+    for flag in ("registry_auth", "trust_clone", "write_tag", *_FLAGS):
         if flag in keys and not isinstance(keys[flag].value, bool):
             findings.problem(keys[flag], f"invalid docker {flag}; expected true or false")
     if "override_file" in keys and compose is None:
         findings.problem(keys["override_file"], "override_file applies to Compose services only: remove it")
-    for flag in filter(keys.__contains__, ("trust_clone", "hooks", "guard_folders") if "swarm" in keys else ()):
+    if spec.write_tag and spec.override_file:
+        findings.problem(keys["write_tag"], "write_tag and override_file both record the deployed image: remove one")
+    for flag in filter(
+        keys.__contains__, ("trust_clone", "write_tag", "hooks", "guard_folders") if "swarm" in keys else ()
+    ):
         findings.problem(keys[flag], f"{flag} does not apply to Swarm services: remove it")
     return spec if len(findings.problems) == before else None
 

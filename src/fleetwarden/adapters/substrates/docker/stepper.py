@@ -28,11 +28,11 @@ from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
+from fleetwarden.adapters.substrates.docker.file_tags import check_file_unchanged, update_file
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
-from fleetwarden.adapters.substrates.docker.side_effects import outdated_file, outdated_pin
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.configuration import differences
 from fleetwarden.adapters.substrates.docker.workloads.container import STOP_TIMEOUT_S, Container, ExitCause
@@ -50,7 +50,6 @@ from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt, revert_note
 from fleetwarden.domain.rollouts.revisions import DEFINITION
 from fleetwarden.domain.rollouts.versions import (
-    JOB_IMAGES,
     NOT_UP,
     ROLLOUTS,
     SIDE_EFFECT,
@@ -233,6 +232,7 @@ class _Steps:
             names = ", ".join([each.name for each in found if each not in targets][:5])
             raise Refused(f"stopped or paused: {names}; start or remove them first", code="not_running")
         check_sources(self._call.request, self._call.service, self._endpoint, targets[0].container)
+        check_file_unchanged(self.operation, targets[0].container)
         for each in targets:
             replaces = self._kind in ROLLOUTS or each.leftover is not None
             if not each.container.was_observed(self._call.observed, or_crashed_since=replaces):
@@ -576,12 +576,8 @@ class _Steps:
             self.operation.note(
                 f"{new.version} names another image, which a recreate would run; to prevent that: {command}"
             )
-        if self._kind == Kind.DEPLOY and self._rollout.halt is None:
-            brought = self._call.request.evidence.facts.get(JOB_IMAGES, {}).values()
-            self.operation.note(outdated_file(self._call.service, new, self._endpoint.compose.declared(new), brought))
-        returned = self._kind == Kind.ROLLBACK and self._rollout.halt is None
-        if returned and old is not None and self._call.request.is_manual:
-            self.operation.note(outdated_pin(self._call.service, old, new))
+        if self._kind in ROLLOUTS and self._rollout.halt is None:
+            self.operation.note(update_file(self.operation, old, new))
         if self._spec.override_file and self._kind in ROLLOUTS:
             pinned, deploys = self._pinned(Image.of(new)), self._kind == Kind.DEPLOY
             jobs = Jobs(self.operation, self._background, self._rollout, new if deploys else old or new).images(pinned)

@@ -30,7 +30,18 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
 
-__all__ = ["CHANGED", "UNANSWERED", "ComposeFiles", "Declared", "Hook", "files_of", "may_declare_extras"]
+__all__ = [
+    "CHANGED",
+    "RESOLVE_S",
+    "UNANSWERED",
+    "ComposeFiles",
+    "Declared",
+    "Hook",
+    "env_files_of",
+    "files_of",
+    "image_named",
+    "may_declare_extras",
+]
 
 RUN_S = 15.0  # for all commands within a step, which has 20 s
 WAIT_S = 6.0  # for a resolution, which then goes on in the background
@@ -99,6 +110,18 @@ def files_of(container: Container) -> list[str]:
     return [file for file in container.labels.get(f"{COMPOSE}project.config_files", "").split(",") if file]
 
 
+def env_files_of(container: Container) -> list[str]:
+    """Return the files that supply the variables of its project. The default one need not exist."""
+    named = [file for file in container.labels.get(f"{COMPOSE}project.environment_file", "").split(",") if file]
+    folder = container.labels.get(f"{COMPOSE}project.working_dir", "")
+    return named or [str(Path(folder, ".env"))]
+
+
+def image_named(project: Mapping[str, Any], service: str) -> str:
+    """Return the image that a resolved project gives this service, or ""."""
+    return str((project["services"].get(service) or {}).get("image", ""))
+
+
 def may_declare_extras(container: Container) -> bool | None:
     """Whether its files may declare hooks, secrets or configs, judged without the CLI. None if they cannot be read."""
     files = [Path(file) for file in files_of(container)]
@@ -154,6 +177,15 @@ class ComposeFiles:
         except _Unresolved as error:
             return str(error)
         return ""
+
+    def project(self, container: Container, until: float) -> dict[str, Any] | None:
+        """Return the container's whole project as its files are now, or None if Compose cannot resolve it in time."""
+        service = container.labels.get(f"{COMPOSE}service", "")
+        try:
+            project = json.loads(self._run_for(container, service, None, until, ("config", "--format", "json")))
+        except (_Unresolved, ValueError):
+            return None
+        return project if isinstance(project, dict) and isinstance(project.get("services"), dict) else None
 
     def recall(self, container: Container, declared: Declared) -> None:
         """Take over what an earlier plane has resolved for this container's hash."""

@@ -11,6 +11,7 @@ from threading import Lock
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
+from fleetwarden.adapters.substrates.docker.compose.named_images import NamedImages
 from fleetwarden.adapters.substrates.docker.observation.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.observation.lost_networks import disconnection
@@ -60,6 +61,7 @@ class Endpoint:
         self.checks = ExternalChecks(self.state, clock, environment)
         self.ports = PublishedPorts(engine, self.state)
         self.compose = ComposeFiles(environment)
+        self.named_images = NamedImages(self.compose)
         self.revision_files = RevisionFiles(state_file, clock)
         self.served = ServedRevisions(engine, self.compose, self.revision_files)
         self.templates = ServedTemplates(self.revision_files)

@@ -1,0 +1,100 @@
+"""The image that a service's Compose files name now, which may differ from the one that its container runs.
+
+A project is resolved again whenever one of its files has changed. That happens in the background, one project at a
+time, so that a host with many projects does not stall an observation.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from threading import Event, Lock, Thread
+
+from fleetwarden.adapters.substrates.docker.compose.compose_files import (
+    RESOLVE_S,
+    ComposeFiles,
+    env_files_of,
+    files_of,
+    image_named,
+)
+from fleetwarden.adapters.substrates.docker.labels import COMPOSE
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+
+__all__ = ["NamedImages"]
+
+WAIT_S = 2.0  # in all, for the projects that are found changed together
+PASS_S = 10.0  # no second wait begins within the time of one observation
+REREAD_S = 600.0  # for a project that could not be resolved, or that refers to further files
+PROJECTS_MAX = 2_000
+_FURTHER_FILES = re.compile(rb"include|extends")
+
+
+@dataclass(slots=True)
+class _Reading:
+    """One resolution of a project. `images` is by service, and is None until the first result for these files."""
+
+    stamp: tuple[object, ...]
+    images: dict[str, str] | None
+    expires_at: float = float("inf")
+    done: Event = field(default_factory=Event)
+
+
+class NamedImages:
+    """Remembers which images the files of each Compose project name."""
+
+    def __init__(self, compose: ComposeFiles) -> None:
+        self._compose = compose
+        self._readings: dict[tuple[str, ...], _Reading] = {}
+        self._one_at_a_time = Lock()
+        self._wait_until = 0.0
+
+    def of(self, container: Container) -> str | None:
+        """Return the image that the files name, "" if they cannot be resolved, or None while they are being read."""
+        files = files_of(container)
+        if not files or not all(map(_stamp, files)):
+            return ""
+        paths = (*files, *env_files_of(container))
+        key, stamp = (container.labels.get(f"{COMPOSE}project", ""), *paths), tuple(map(_stamp, paths))
+        reading = self._readings.get(key)
+        if reading is None or reading.stamp != stamp:
+            reading = self._begin(key, container, _Reading(stamp, None))
+        elif time.monotonic() > reading.expires_at:
+            reading = self._begin(key, container, _Reading(stamp, reading.images))
+        reading.done.wait(max(0.0, self._wait_until - time.monotonic()))
+        return None if reading.images is None else reading.images.get(container.labels.get(f"{COMPOSE}service", ""), "")
+
+    def _begin(self, key: tuple[str, ...], container: Container, reading: _Reading) -> _Reading:
+        if len(self._readings) >= PROJECTS_MAX:
+            self._readings.clear()
+        if time.monotonic() > self._wait_until + PASS_S:
+            self._wait_until = time.monotonic() + WAIT_S
+        self._readings[key] = reading
+        Thread(target=self._read, args=(container, reading), name="compose", daemon=True).start()
+        return reading
+
+    def _read(self, container: Container, reading: _Reading) -> None:
+        with self._one_at_a_time:
+            project = self._compose.project(container, time.monotonic() + RESOLVE_S)
+        if project is None or _refers_to_further_files(container):
+            reading.expires_at = time.monotonic() + REREAD_S
+        reading.images = {} if project is None else {name: image_named(project, name) for name in project["services"]}
+        reading.done.set()
+
+
+def _stamp(file: str) -> tuple[int, ...]:
+    """Return values that change with the file, or none if there is no such file."""
+    with suppress(OSError, ValueError):
+        if Path(file).is_absolute():
+            status = Path(file).stat()
+            return status.st_ino, status.st_size, status.st_ctime_ns
+    return ()
+
+
+def _refers_to_further_files(container: Container) -> bool:
+    try:
+        return any(_FURTHER_FILES.search(Path(file).read_bytes()) for file in files_of(container))
+    except OSError:
+        return True

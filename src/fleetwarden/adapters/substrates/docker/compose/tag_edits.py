@@ -1,0 +1,106 @@
+"""Find the text that supplies a service's image tag, in a Compose file or an env file, and change the tag there. Pure.
+
+An edit is only a guess, since Compose alone knows how it merges files and expands variables. `tag_writer` has Compose
+check each one.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Iterator, Mapping
+
+import yaml
+
+from fleetwarden.domain.records import Record
+
+__all__ = ["Edit", "tag_edits"]
+
+_VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)", re.ASCII)
+# In an `image:` value, a piece of a reference is literal text or a variable's default.
+_PIECE = re.compile(r"\$\{\w+:?[-+]?|\$\w+|(?P<piece>[\w./:-]+)", re.ASCII)
+_ASSIGNMENT = r"""(?m)^\ufeff?[ \t]*(?:export[ \t]+)?{name}[ \t]*[=:][ \t]*["']?(?P<piece>[\w./:-]+)"""
+_UTF_16 = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
+
+
+class Edit(Record):
+    """The bytes of one file as they were read, and as they would be with the new tag."""
+
+    file: str
+    before: bytes
+    after: bytes
+
+
+class _Text:
+    """A file's text, which encodes to the same bytes again, including any byte order mark and invalid byte."""
+
+    def __init__(self, file: str, content: bytes) -> None:
+        self._file, self._content = file, content
+        self._encoding = _UTF_16.get(content[:2], "utf-8")
+        self.text = content.decode(self._encoding, "surrogateescape")
+
+    def edit(self, start: int, end: int, old: str, new: str) -> Iterator[Edit]:
+        """Yield the edit of the text from `start` to `end` that turns the image `old` into `new`, if there is one."""
+        piece = _changed_piece(self.text[start:end], old, new)
+        if piece:
+            after = (self.text[:start] + piece + self.text[end:]).encode(self._encoding, "surrogateescape")
+            yield Edit(file=self._file, before=self._content, after=after)
+
+
+def tag_edits(
+    files: Mapping[str, bytes], env_files: Mapping[str, bytes], service: str, old: str, new: str
+) -> Iterator[Edit]:
+    """Yield the edits that may turn the service's image from `old` into `new`, the most likely first.
+
+    `files` and `env_files` have the content of each, in Compose's order. Raises ValueError for unreadable text.
+    """
+    for file, content in reversed(list(files.items())):  # the last file that sets the image wins
+        source = _Text(file, content)
+        span = _image_span(source.text, service)
+        if span is None:
+            continue
+        if source.text.startswith("&", span[0]):  # an anchor, or an alias of one
+            return
+        for name in reversed(_VARIABLE.findall(source.text, *span)):
+            yield from _variable_edits(env_files, name, old, new)
+        pieces = [each for each in _PIECE.finditer(source.text, *span) if each["piece"]]
+        for found in reversed(pieces):
+            yield from source.edit(*found.span("piece"), old, new)
+        return
+
+
+def _variable_edits(env_files: Mapping[str, bytes], name: str, old: str, new: str) -> Iterator[Edit]:
+    """Yield the edit of the last line that assigns this variable, if its value has a part of the tag."""
+    for file, content in reversed(list(env_files.items())):
+        source = _Text(file, content)
+        assignments = list(re.finditer(_ASSIGNMENT.format(name=name), source.text, re.ASCII))
+        if assignments:
+            yield from source.edit(*assignments[-1].span("piece"), old, new)
+            return
+
+
+def _image_span(text: str, service: str) -> tuple[int, int] | None:
+    """Return where the service's own `image:` value begins and ends, or None if this file sets none."""
+    try:
+        nodes = list(yaml.compose_all(text, Loader=yaml.SafeLoader))
+    except (yaml.YAMLError, RecursionError) as error:
+        raise ValueError("invalid YAML") from error
+    for key in ("services", service, "image"):
+        mappings = (each for each in nodes if isinstance(each, yaml.MappingNode))
+        nodes = [value for each in mappings for name, value in each.value if name.value == key]
+    return (nodes[-1].start_mark.index, nodes[-1].end_mark.index) if nodes else None
+
+
+def _changed_piece(piece: str, old: str, new: str) -> str:
+    """Return what a piece of the reference `old` has to become for the whole to read `new`, or "" if it cannot.
+
+    For example, `1.2` in `app:v1.2-alpine` becomes `1.3` for `app:v1.3-alpine`.
+    """
+    start = old.rfind(piece)
+    end, tag_start = start + len(piece), old.rfind(":") + 1
+    if start < 0 or end <= tag_start:
+        return ""
+    before, after = old[:start], old[end:]
+    if not (new.startswith(before) and new.endswith(after)):
+        return ""
+    return new[len(before) : len(new) - len(after)]

@@ -1,0 +1,57 @@
+"""The edit of a tag changes no other byte of a file."""
+
+import pytest
+
+from fleetwarden.adapters.substrates.docker.compose.tag_edits import tag_edits
+
+OLD, NEW = "localhost:5000/app:v1.2-slim", "localhost:5000/app:v1.10-slim"
+BOM = "\ufeff"
+FILE = "# Café 😀 v1.2-slim\nservices:\n  db:\n    image: {old}\n  web:\n    image: {value}  # was v1.2-slim\n"
+
+
+def first_edit(value, env=b""):
+    files = {"compose.yml": FILE.format(old=OLD, value=value).encode()}
+    return next(tag_edits(files, {".env": env}, "web", OLD, NEW), None)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [OLD, f'"{OLD}"', f"'{OLD}'", "${HOST}/app:v1.2-slim", "$HOST/app:v${TAG:-1.2}-slim", f"${{IMAGE-{OLD}}}"],
+)
+def test_the_tag_is_changed_in_the_image_value(value):
+    assert first_edit(value).after == FILE.format(old=OLD, value=value.replace("1.2", "1.10")).encode()
+
+
+@pytest.mark.parametrize(
+    ("value", "line"),
+    [
+        ("localhost:5000/app:${TAG}", "TAG=v1.2-slim"),
+        ("localhost:5000/app:${TAG:-v1.2-slim}", 'export TAG = "v1.2-slim" # pinned'),
+        ("localhost:5000/app:v${TAG:?unset}-slim", "TAG='1.2'"),
+        ("$TAG", f"TAG={OLD}"),
+    ],
+)
+def test_the_tag_is_changed_in_the_last_line_of_its_variable(value, line):
+    others = b"# caf\xe9\r\nTAG=v1.2-slim\r\nOTHER_TAG=v1.2-slim\r\n"
+    edit = first_edit(value, others + line.encode())
+    assert (edit.file, edit.after) == (".env", others + line.replace("1.2", "1.10").encode())
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize(("mark", "encoding"), [("", "utf-8"), (BOM, "utf-8"), (BOM, "utf-16-le"), (BOM, "utf-16-be")])
+def test_line_endings_and_encodings_are_kept(newline, mark, encoding):
+    def saved(image):
+        return (mark + FILE.format(old=OLD, value=image)).replace("\n", newline).encode(encoding)
+
+    assert [each.after for each in tag_edits({"compose.yml": saved(OLD)}, {}, "web", OLD, NEW)] == [saved(NEW)]
+
+
+def test_the_last_file_that_sets_the_image_is_edited():
+    own, bare = f"services: {{web: {{image: '{OLD}'}}}}".encode(), b"services: {web: {init: true}}"
+    assert [each.file for each in tag_edits({"a": own, "b": own, "c": bare}, {}, "web", OLD, NEW)] == ["b"]
+
+
+@pytest.mark.parametrize("web", ["{image: *image}", "{<<: *base}", f"{{image: &own '{OLD}'}}"])
+def test_an_anchor_is_not_edited(web):
+    text = f"x-base: &base {{image: &image '{OLD}'}}\nservices: {{web: {web}}}"
+    assert list(tag_edits({"compose.yml": text.encode()}, {}, "web", OLD, NEW)) == []
