@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from fleetwarden.cli.render.captures import show_captured
 from fleetwarden.cli.render.events import show_log
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.images import abbreviated
 from fleetwarden.presentation.labels import TONES, asked_for, done_words, requester, status_word, work_kind
 from fleetwarden.presentation.times import ago, localised, parsed, shown
 
@@ -45,14 +46,15 @@ def _decision(item: core.Decision, now: Any) -> Sequence[object]:
 
 def _execution(item: core.Execution, now: Any) -> Sequence[object]:
     state = "done" if item.get("ok") and not item.get("dry_run") else status_word(item["state"])
-    subject = f"{item['target']}: {done_words(item)}"
-    return item["id"], shown(item["at"], now), subject, state, item["decision_id"], localised(str(item["detail"]), now)
+    subject, detail = f"{item['target']}: {done_words(item)}", localised(str(item["detail"]), now)
+    return item["id"], shown(item["at"], now), abbreviated(subject), state, item["decision_id"], abbreviated(detail)
 
 
 def _action(item: core.Action, now: Any) -> Sequence[object]:
     detail = item.get("note") or item.get("detail") or ""
     state = status_word(item["state"])
-    return item["id"], shown(item["at"], now), asked_for(item), state, item["decision_id"], localised(str(detail), now)
+    subject, detail = abbreviated(asked_for(item)), abbreviated(localised(str(detail), now))
+    return item["id"], shown(item["at"], now), subject, state, item["decision_id"], detail
 
 
 def _work(item: core.Work, now: Any) -> Sequence[object]:

@@ -10,6 +10,7 @@ from fleetwarden.domain.redaction import split_output
 __all__ = ["cause_and_output"]
 
 _EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
+_LINK = re.compile(r"https?://")
 _FATAL = re.compile(r"\bFATAL\b|^panic:|^[\w.]*(Error|Exception): ")
 
 
@@ -27,7 +28,9 @@ def _telling_line(incident: Incident) -> str:
     newest_first = [line for line in reversed(output.lines) if line.strip()]
     # If the replica has started again since its failure, the last line is from that start, so prefer a fatal error.
     has_started_again = output.restarted or (incident.release is not None and not output.ended)
-    fatal = [line for line in newest_first if has_started_again and _FATAL.search(line)]
+    # A last line with a link often only points to a guide, below the error itself.
+    ends_with_link = bool(newest_first) and _LINK.search(newest_first[0]) is not None
+    fatal = [line for line in newest_first if (has_started_again or ends_with_link) and _FATAL.search(line)]
     candidates = [*fatal, *newest_first]
     for line in candidates:
         if _EXHAUSTED.search(line):
