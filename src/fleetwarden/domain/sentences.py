@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from fleetwarden.domain.images import abbreviated
 
-__all__ = ["clipped", "listed", "prose", "sentence"]
+__all__ = ["capitalised", "clipped", "listed", "prose", "sentence"]
 
 _NAMED_MAX = 5
 _OPENING = re.compile(r"(?:an?|another|by|its?|make|no|nothing|once|only|replacing|that|the|these|this|to|waiting) ")
@@ -21,6 +21,11 @@ def sentence(text: str) -> str:
     return line if not line or line[-1] in ".…?" else f"{line}."
 
 
+def capitalised(clause: str) -> str:
+    """Begin a clause with a capital, unless it begins with a name."""
+    return f"{clause[0].upper()}{clause[1:]}" if _OPENING.match(clause) else clause
+
+
 def prose(*clauses: str) -> str:
     """Each distinct clause as a sentence, without a final full stop. Names keep their case, and commands their end."""
     kept = list(dict.fromkeys(filter(None, clauses)))
@@ -29,7 +34,7 @@ def prose(*clauses: str) -> str:
         if _ENDS_IN_COMMAND.search(before):
             text += f"; {clause}"
         else:
-            text = f"{sentence(text)} {clause[0].upper() if _OPENING.match(clause) else clause[0]}{clause[1:]}"
+            text = f"{sentence(text)} {capitalised(clause)}"
     return text
 
 

@@ -33,6 +33,7 @@ class Message(Record):
 
     `id` is the same for every attempt. `key` names the alert that it opens or, if `resolved`, closes. `action` is the
     link or command in the body, which must survive shortening. `fields` is the same content for programs.
+    A message in the quiet style has a `priority` (low, normal or high), and its body does not repeat its title.
     """
 
     severity: str
@@ -44,6 +45,7 @@ class Message(Record):
     link: str = ""
     action: str = ""
     fields: Mapping[str, JsonValue] = {}
+    priority: str = ""
 
 
 class MessageRejected(Refused):

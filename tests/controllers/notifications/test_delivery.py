@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 
 import pytest
 
 from fleetwarden.controllers.notifications.delivery import CLAIM, NotificationSender
+from fleetwarden.controllers.notifications.quiet.target import Surroundings
 from fleetwarden.controllers.notifications.relay import CURSOR, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.errors import Fenced, Retryable
@@ -56,7 +58,8 @@ class World:
 
     def __init__(self, store: Store, *routes: Route, groups: dict[str, str] | None = None) -> None:
         self.store, self.source, self.channel = store, Source(*routes), Channel()
-        self.spreading = NotificationRouter(store, self.source, lambda name: (groups or {}).get(name, ""))
+        services = {name: SimpleNamespace(group=group) for name, group in (groups or {}).items()}
+        self.spreading = NotificationRouter(store, self.source, Surroundings(services.get))
         self.delivering = NotificationSender(store, self.source, self.channel, lambda job: job(), sender="h1")
 
     def tell(self, *summaries: str, severity: str = "error", subject: str = "web", **detail: str) -> None:

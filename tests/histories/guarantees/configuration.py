@@ -33,7 +33,7 @@ def entry(story, shape, version, *, mistyped=False, **substrate):
     return {"name": shape.name, **substrate} | {key: value for key, value in optional.items() if value}
 
 
-def write(folder, story, entries, webhook):
+def write(folder, story, entries, webhook, *, phone=False):
     def rule(kind, most):
         tier = "approval_required" if kind in story.needs_approval else "auto_notify"
         return {"kind": f"{kind}_service", "target": "*", "tier": tier, "rate_limit": {"max": most, "window_s": 3600}}
@@ -41,6 +41,9 @@ def write(folder, story, entries, webhook):
     limits = {"restart": story.restarts_per_hour, "start": 20, "deploy": 20, "rollback": 20, "scale": 240}
     jobs = {"source": "pushed", "kind": "queue", "aggregation": "fleet_total", "unit": "items"}
     selectors = {"discover": [{"from": "docker", "selector": "selected", "mode": "live"}]}
+    targets = {"oncall": {"url": webhook} | ({} if story.repeats else {"repeats": False})}
+    if phone:
+        targets["phone"] = {"url": webhook, "quiet": True}
     files = {
         "fleet.yml": {"services": entries} | (selectors if any(each.selected for each in story.shapes) else {}),
         "policy.yml": {
@@ -50,8 +53,8 @@ def write(folder, story, entries, webhook):
         },
         "signals.yml": {"signals": {"jobs": jobs}},
         "notify.yml": {
-            "targets": {"oncall": {"url": webhook} | ({} if story.repeats else {"repeats": False})},
-            "routes": [{"to": ["oncall"]}],
+            "targets": targets,
+            "routes": [{"to": list(targets)}],
         },
     }
     for name, content in files.items():

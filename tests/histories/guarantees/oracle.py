@@ -60,6 +60,7 @@ RULES = {
     "stale_request": 4,
     "unnamed_version": 4,
     "repeated_message": 4,
+    "unquiet": 1,
 }  # with the guarantee that each checks
 
 

@@ -576,8 +576,8 @@ def test_a_rule_that_forbids_rollbacks_keeps_the_old_container_off_the_data():
         assert any(each["severity"] == "critical" for _, each in world.messages)
 
 
-def _write_with_policy(write, file, policy, *arguments):
-    write(*arguments)
+def _write_with_policy(write, file, policy, *arguments, **options):
+    write(*arguments, **options)
     file.write_text(json.dumps(policy))
 
 

@@ -17,6 +17,7 @@ import pytest
 from fleetwarden.controllers.notifications import delivery, routing
 from fleetwarden.controllers.notifications.delivery import NotificationSender
 from fleetwarden.controllers.notifications.formatting import message_of
+from fleetwarden.controllers.notifications.quiet.target import Surroundings
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, Retryable, StoreUnavailable
@@ -104,7 +105,7 @@ class History:
 
     def plane(self, name: str) -> Callable[[], None]:
         store: Any = FaultyStore(self.engine, self.faults)
-        spread = NotificationRouter(store, Source(), lambda _: "")
+        spread = NotificationRouter(store, Source(), Surroundings(lambda _: None))
         deliver = NotificationSender(store, Source(), self, lambda job: job(), sender=name)
 
         def one_pass() -> None:

@@ -15,6 +15,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, ClassVar, Self
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.notifications import pagers
 from fleetwarden.adapters.notifications.markup import renders_markup, without_markup
 from fleetwarden.adapters.notifications.posting import REJECTIONS
@@ -39,6 +41,12 @@ _COMMON = {  # scheme: module and class
     "slack": ("slack", "NotifySlack"),
     "tgram": ("telegram", "NotifyTelegram"),
 }
+_PRIORITIES: Mapping[str, Mapping[str, int | str]] = {  # by plugin: its values for a message's priority
+    _NTFY: {"low": "low", "normal": "default", "high": "high"},
+    "NotifyGotify": {"low": 3, "normal": 5, "high": 8},
+    "NotifyPushover": {"low": -1, "normal": 0, "high": 1},
+}
+_FOR_PROGRAMS = re.compile(r"Notify(JSON|XML|Form|MQTT|Syslog|RSyslog|SNS|IFTTT|AppriseAPI)")
 _NTFY_BYTES_MAX = 4000  # the server turns a message of 4096 bytes into an attachment
 _TITLE_JOINT = 8  # characters that a service puts between title and body
 _REJECTED = re.compile(rf"error=(?:{'|'.join(map(str, REJECTIONS))})")
@@ -117,6 +125,11 @@ class AppriseService:
         return pagers.is_pager(self._plugin)
 
     @property
+    def is_read_by_people(self) -> bool:
+        """Whether it is a push, chat or mail service, and neither a pager nor a feed for programs."""
+        return not (self.is_pager or _FOR_PROGRAMS.fullmatch(self._service))
+
+    @property
     def cannot_resolve(self) -> bool:
         return pagers.is_keyless(self._plugin)
 
@@ -127,8 +140,10 @@ class AppriseService:
         pagers.set_key(self._plugin, message)
         if self._service == _NTFY:
             self._plugin.click = self._plugin.click or message.link or None
-            if message.severity == CRITICAL and not self._options.get("priority"):
-                self._plugin.priority = "high"
+        pages_ntfy = self._service == _NTFY and message.severity == CRITICAL
+        priority = "high" if pages_ntfy else message.priority
+        if priority and self._service in _PRIORITIES and not self._options.get("priority"):
+            self._plugin.priority = _PRIORITIES[self._service][priority]
         library = _library()
         title, body = self._fitted(without_markup(message) if renders_markup(self._plugin) else message)
         with _Listening(library) as captured:
@@ -142,8 +157,10 @@ class AppriseService:
         raise failure(f"{self._name} did not accept the message{detail}")
 
     def _fitted(self, message: Message) -> tuple[str, str]:
-        """The title and body, within the service's limits. The body repeats the title, so it can stand alone."""
+        """The title and body, within the service's limits."""
         plugin = self._plugin
+        if message.priority and not plugin.title_maxlen:  # the service has no title, and this body lacks the title
+            message = replace(message, body=f"{message.title}\n{message.body}")
         shared = plugin.overflow_amalgamate_title  # the title counts towards the body's limit
         title = fit(message.title, min(plugin.title_maxlen, plugin.body_maxlen // 4) if shared else plugin.title_maxlen)
         if self._service == _NTFY:

@@ -35,6 +35,7 @@ _API = "use POST /api/fleet/updates/check"
 _STOPPED = "a stopped container is never updated"
 # By a pattern of its name: the substitute of a variable, or "".
 _HARMLESS = {
+    "WATCHTOWER_NOTIFICATIONS_LEVEL": "use FLEET_NOTIFY_LEVEL",
     "WATCHTOWER_NOTIFICATION.*": _NOTIFY,
     "WATCHTOWER_(LOG_.*|DEBUG|TRACE|PORCELAIN|NO_COLOR|NO_STARTUP_MESSAGE|WARN_ON_HEAD_FAILURE)": "",
     "WATCHTOWER_POLL_INTERVAL": "use FLEET_UPDATE_INTERVAL",

@@ -20,7 +20,7 @@ from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, CRITICAL, Delivery, Fields, Line, retry_after
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.redaction import redact
-from fleetwarden.ports.notices import Channel, Message, NotifySource
+from fleetwarden.ports.notices import Channel, NotifySource
 from fleetwarden.ports.system import Notice
 
 __all__ = ["DirectAlert"]
@@ -34,7 +34,7 @@ BACKOFF_MAX_S = 60.0
 class _Progress:
     """The delivery of one message to one target."""
 
-    message: Message | None = None
+    message: Delivery | None = None
     attempts: int = 0
     not_before: float = 0.0  # monotonic
     sending: bool = False
@@ -61,33 +61,33 @@ class DirectAlert:
         self._severity = severity
         self._name = f"{name}:{parts.settings.fleet_host}"
         self._folder, self._prefix = parts.settings.fleet_data_dir, f"alert.{name}."
-        self._message: Message | None = None
+        self._message: Delivery | None = None
         self._targets = {
             file.name.removeprefix(self._prefix): _Progress() for file in self._folder.glob(f"{self._prefix}*")
         }
 
     def fire(self, summary: str, cause: str = "") -> None:
         """Open the alert, unless it is open."""
-        if self._message is None or self._message.resolved:
+        if self._message is None or self._message.fields.resolved:
             self._message = self._compose(self._severity, summary, cause, resolved=False)
 
     def resolve(self, summary: str) -> None:
         """Close the alert, if this plane or its predecessor opened it."""
-        if self._targets and (self._message is None or not self._message.resolved):
+        if self._targets and (self._message is None or not self._message.fields.resolved):
             self._message = self._compose("info", summary, "", resolved=True)
 
     def deliver(self) -> int:
         """Start the attempts that are due, and return their number."""
         if (message := self._message) is None:
             return 0
-        for name in () if message.resolved else self._recipients():
+        for name in () if message.fields.resolved else self._recipients():
             self._targets.setdefault(name, _Progress())
         started = 0
         for name, previous in list(self._targets.items()):
             if previous.sending:  # a resolve must not overtake its alert
                 continue
             progress = self._targets[name] = previous if previous.message is message else _Progress(message)
-            if progress.done and message.resolved:
+            if progress.done and message.fields.resolved:
                 del self._targets[name]
             elif not progress.done and progress.not_before <= self._parts.clock.monotonic():
                 self._start(name, message, progress)
@@ -101,9 +101,9 @@ class DirectAlert:
         kinds = (NoticeKind.PLANE, NoticeKind.INCIDENT) if self._severity == CRITICAL else (NoticeKind.PLANE,)
         return [NOTIFIER, *(name for kind in kinds for name in routes.recipients(groups, self._severity, kind))]
 
-    def _compose(self, severity: str, summary: str, cause: str, *, resolved: bool) -> Message:
+    def _compose(self, severity: str, summary: str, cause: str, *, resolved: bool) -> Delivery:
         now, kind = self._parts.clock.now(), NoticeKind.PLANE.value
-        delivery = Delivery(
+        return Delivery(
             at=now,
             target="",
             kind=kind,
@@ -117,9 +117,8 @@ class DirectAlert:
             key=f"{kind}:{self._name}",
             fields=Fields(kind=kind, resolved=resolved, cause=cause, command="" if resolved else "fleetwarden doctor"),
         )
-        return message_of(delivery, self._parts.settings.fleet_host)
 
-    def _start(self, name: str, message: Message, progress: _Progress) -> None:
+    def _start(self, name: str, message: Delivery, progress: _Progress) -> None:
         progress.sending = True
         if not self._parts.by_hand:
             with suppress(RuntimeError):  # no thread is left
@@ -127,7 +126,7 @@ class DirectAlert:
                 return
         self._attempt(name, message, progress)
 
-    def _attempt(self, name: str, message: Message, progress: _Progress) -> None:
+    def _attempt(self, name: str, message: Delivery, progress: _Progress) -> None:
         marker = self._folder / f"{self._prefix}{name}"
         with suppress(OSError):  # before sending: an attempt that times out may still arrive
             marker.touch(mode=0o600)
@@ -136,23 +135,25 @@ class DirectAlert:
             progress.done = True
         except Exception as error:  # noqa: BLE001 - may be third-party code
             progress.attempts += 1
-            progress.done = message.resolved and progress.attempts >= ATTEMPTS_MAX
+            progress.done = message.fields.resolved and progress.attempts >= ATTEMPTS_MAX
             wait_s = min(seconds(retry_after(progress.attempts)), BACKOFF_MAX_S)
             progress.not_before = self._parts.clock.monotonic() + wait_s
             log.warning("message not delivered", target=name, key=message.key, error=redact(str(error)))
         finally:
-            if progress.done and message.resolved:
+            if progress.done and message.fields.resolved:
                 with suppress(OSError):
                     marker.unlink()
             progress.sending = False
 
-    def _send(self, name: str, message: Message) -> None:
+    def _send(self, name: str, message: Delivery) -> None:
+        host = self._parts.settings.fleet_host
         if name == NOTIFIER:
-            detail = (NoticeKind.PLANE.resolves if message.resolved else NoticeKind.PLANE.opens)(self._name)
-            summary, detail["cause"] = str(message.fields["summary"]), message.fields["cause"]
+            plain = message_of(message, host).fields
+            detail = (NoticeKind.PLANE.resolves if message.fields.resolved else NoticeKind.PLANE.opens)(self._name)
+            summary, detail["cause"] = str(plain["summary"]), plain["cause"]
             if not self._notify(Notice(severity=message.severity, subject="", summary=summary, detail=detail)):
                 raise Retryable("the notifier did not accept the notification")
         elif self._routes.unreadable:
             raise Retryable("notify.yml is invalid")
         elif (target := self._routes.current().targets.get(name)) is not None:
-            self._channel.send(target, message)
+            self._channel.send(target, message_of(message, host, quiet=target.quiet))

@@ -12,7 +12,7 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.responses.notifications import Sent
-from fleetwarden.controllers.notifications.formatting import message_of
+from fleetwarden.controllers.notifications.formatting import message_of, signature
 from fleetwarden.domain.errors import FleetError, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
@@ -95,7 +95,7 @@ class NotificationOperations:
         if found is None:
             known = ", ".join(sorted(self._file.current().targets)) or "none"
             raise NotFound(f"no target {target!r} in notify.yml", hint=f"known: {known}")
-        text = f"A test message from fleetwarden on {self._sender}, requested by {caller.person}."
+        text = f"A test message from {signature(self._sender)}, requested by {caller.person}."
         now = self._store.read(lambda tx: tx.now())
         test = Delivery(
             at=now,

@@ -5,21 +5,25 @@ Each target is served on its own thread, so one that fails or hangs blocks neith
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
 from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.channel import TargetChannel
+from fleetwarden.adapters.time_zone import local_zone
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications.delivery import NotificationSender
+from fleetwarden.controllers.notifications.quiet.target import Surroundings
 from fleetwarden.controllers.notifications.relay import BATCH_MAX, CADENCE, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.notifications.grouping import Delivery
 from fleetwarden.domain.notifications.parser import TARGETS_MAX
 from fleetwarden.ports.notices import Channel
@@ -42,7 +46,8 @@ class Notifications(Component):
         self.channel = CheckedChannel(plain if by_hand else DeadlineChannel(parts.clock, plain))
         self.notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
         self.messenger = NotificationRelay(parts.store, self.notifier)
-        self.router = NotificationRouter(parts.store, self.file, self._group_of)
+        surroundings = Surroundings(self._service_of, parts.sightings.last_of, local_zone(os.environ))
+        self.router = NotificationRouter(parts.store, self.file, surroundings)
         self.sender = NotificationSender(
             parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link
         )
@@ -80,9 +85,8 @@ class Notifications(Component):
         if self._pool is not None:
             self._pool.shutdown(wait=wait, cancel_futures=True)
 
-    def _group_of(self, subject: str) -> str:
-        service = self._parts.configuration.current().last_good_fleet.services.get(subject)
-        return "" if service is None else service.group
+    def _service_of(self, subject: str) -> Service | None:
+        return self._parts.configuration.current().last_good_fleet.services.get(subject)
 
     def _link(self, delivery: Delivery) -> str:
         """The console page that the notice names, or else that of its service, or else the fleet page."""

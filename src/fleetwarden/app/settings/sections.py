@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, SecretStr
 
@@ -218,10 +218,30 @@ class LabelSettings(BaseModel):
     fleet_notify: SecretStr | None = Field(
         default=None,
         alias="FLEET_NOTIFY",
-        description="With `up --from`: the URLs that get every notification, with spaces or commas between them.",
+        description="With `up --from`: the URLs that get the notifications, with spaces or commas between them.",
     )
     fleet_notify_file: Path | None = Field(
         default=None, alias="FLEET_NOTIFY_FILE", description="A file that has them on one line, read at startup."
+    )
+    fleet_notify_quiet: bool | None = Field(
+        default=None,
+        alias="FLEET_NOTIFY_QUIET",
+        description="With `up --from`: whether push, chat and mail URLs get the "
+        "[quiet style](notify-yml.md#the-quiet-style). It is off by default, but on in the shipped Compose file "
+        "and in the files of `init --by-label`.",
+    )
+    fleet_report_at: Annotated[str, AfterValidator(validators.time_of_day)] = Field(
+        default="",
+        alias="FLEET_REPORT_AT",
+        description="With `FLEET_NOTIFY_QUIET`: the time of a daily report in the zone `TZ`, such as `08:00`. "
+        "Without it, a report follows each round of updates.",
+    )
+    fleet_notify_level: Annotated[
+        Literal["info", "warning", "error", "critical"], BeforeValidator(validators.lower)
+    ] = Field(
+        default="info",
+        alias="FLEET_NOTIFY_LEVEL",
+        description="With `up --from`: the lowest severity that is sent. Reports are `info`, and approvals `warning`.",
     )
     fleet_update_interval: Finite = Field(
         default=3600.0,

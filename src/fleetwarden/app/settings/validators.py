@@ -6,7 +6,7 @@ import ipaddress
 from typing import Protocol, TypeVar
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
-from fleetwarden.domain.parsing.spellings import as_hours, as_list
+from fleetwarden.domain.parsing.spellings import as_hours, as_list, as_time_of_day
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 
 __all__ = [
@@ -73,6 +73,14 @@ def words(value: object) -> object:
 def hours(value: str) -> str:
     """Normalise a range of the day. The policy that is made of an invalid one reports it."""
     return as_hours(value) or value
+
+
+def time_of_day(value: str) -> str:
+    """Normalise a time of day to HH:MM."""
+    written = as_time_of_day(value) if value else ""
+    if written is None:
+        raise ValueError("expected a time of day such as 08:00")
+    return written
 
 
 def duties(value: object) -> object:

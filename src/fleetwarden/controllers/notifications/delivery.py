@@ -93,7 +93,7 @@ class NotificationSender:
     def _serve(self, name: str, fence: LeaseFence | None) -> None:
         try:
             target = self._source.current().targets.get(name)
-            claim = partial(self._claim, name, fence, repeats=target is None or target.repeats)
+            claim = partial(self._claim, name, fence, repeats=target is None or (target.repeats and not target.quiet))
             for _ in range(AT_ONCE):
                 claimed = self._store.transact("claim_message", claim)
                 if claimed is None:
@@ -129,7 +129,9 @@ class NotificationSender:
             return
         error, rejected, withheld = "", False, None
         try:
-            message = message_of(claimed, self._sender, self._link(claimed), with_output=target.output)
+            message = message_of(
+                claimed, self._sender, self._link(claimed), with_output=target.output, quiet=target.quiet
+            )
             withheld = self._channel.send(target, message)
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"

@@ -4,23 +4,27 @@ One transaction reads a batch of notices, queues the messages and advances the c
 duplicates any. Sending happens in `delivery`.
 
 A resolve ignores the routes and goes to the targets that were sent its key, so an edited route leaves no alert open.
+A quiet target gets its notices through `quiet`, in the same transaction.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.needless import why_needless
+from fleetwarden.controllers.notifications.quiet.notices import take
+from fleetwarden.controllers.notifications.quiet.review import review
+from fleetwarden.controllers.notifications.quiet.target import QuietTarget, Surroundings
 from fleetwarden.controllers.notifications.relay import mark_of, origin
 from fleetwarden.controllers.state.names import version_names
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, Fields, RoutedNotice, fold
 from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, AWAITS, REPORTS, UNCOVERED, NoticeKind, kind_of
-from fleetwarden.domain.notifications.parser import SEVERITIES
+from fleetwarden.domain.notifications.parser import SEVERITIES, NotifyDocument
 from fleetwarden.domain.rollouts.names import Names, is_image, named, names_among
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
@@ -31,16 +35,18 @@ SPREAD_TO = "notices_spread_to"
 BATCH_MAX = 500
 FIELD_CHARACTERS_MAX = 2000
 PAGING = (CRITICAL, "error")
+REVIEW_EVERY: Micros = 10 * SECOND  # of the agendas of quiet targets
 BATCHES_MAX = 40  # 20,000 notices in one pass
 
 
 class NotificationRouter:
-    """Routes notices. `group_of` returns a subject's service group, or ""."""
+    """Routes notices."""
 
-    def __init__(self, store: Store, source: NotifySource, group_of: Callable[[str], str]) -> None:
+    def __init__(self, store: Store, source: NotifySource, surroundings: Surroundings) -> None:
         self._store = store
         self._source = source
-        self._group_of = group_of
+        self._surroundings = surroundings
+        self._reviewed_at: Micros = 0
 
     def run(self, fence: LeaseFence | None = None) -> int:
         """Route new notices and return the count. Raises Fenced if the lease is lost."""
@@ -48,7 +54,7 @@ class NotificationRouter:
             return 0
         total = 0
         for _ in range(BATCHES_MAX):
-            if not self._store.read(lambda tx: _new(tx, 1)):
+            if not self._store.read(self._has_work):
                 break
             done = self._store.transact("spread_notices", lambda tx: self._spread(tx, fence))
             total += done
@@ -56,11 +62,50 @@ class NotificationRouter:
                 break
         return total
 
+    def _has_work(self, tx: Tx) -> bool:
+        """Whether there is a new notice, or a story on a quiet target's agenda has moved on."""
+        if _new(tx, 1):
+            return True
+        if 0 <= tx.now() - self._reviewed_at < REVIEW_EVERY:
+            return False
+        self._reviewed_at = tx.now()
+        targets = self._quiet_targets(tx, self._source.current()).values()
+        for target in targets:
+            review(target)
+        return any(target.has_changed for target in targets)
+
+    def _quiet_targets(self, tx: Tx, document: NotifyDocument) -> dict[str, QuietTarget]:
+        quiet = (target for target in document.targets.values() if target.quiet)
+        return {target.name: QuietTarget(tx, target, self._surroundings) for target in quiet}
+
     def _spread(self, tx: Tx, fence: LeaseFence | None) -> int:
         if fence is not None:
             tx.leases.check(fence)
         document, entries = self._source.current(), _new(tx, BATCH_MAX)
         by_target: dict[str, list[RoutedNotice]] = {}
+        quiet = self._quiet_targets(tx, document)
+        for name, entry, notice in self._routed(tx, document, entries):
+            if name in quiet:
+                gets_incidents = name in document.recipients(self._groups(entry), "error", NoticeKind.INCIDENT)
+                take(quiet[name], entry, notice, gets_incidents=gets_incidents)
+            else:
+                by_target.setdefault(name, []).append(notice)
+        for name, target in quiet.items():
+            review(target)
+            target.save()
+            if target.outgoing:
+                by_target[name] = target.outgoing
+        for name, notices in by_target.items():
+            self._put(tx, name, notices, tx.now())
+        if entries:
+            mark = entries[-1].mark
+            tx.facts.put(SPREAD_TO, {"xact": mark.xact, "seq": mark.seq})
+        return len(entries)
+
+    def _routed(
+        self, tx: Tx, document: NotifyDocument, entries: Sequence[JournalEntry]
+    ) -> Iterator[tuple[str, JournalEntry, RoutedNotice]]:
+        """Yield each entry with its notice, once for every target that gets the notice."""
         paging = {entry.subject for entry in entries if entry.subject and entry.severity in PAGING}
         covered = tx.incidents.covering(sorted(paging)) if paging and document.routes else ()
         alerted: dict[str, set[str]] = {}  # by key: the targets with an open alert, this batch included
@@ -82,14 +127,7 @@ class NotificationRouter:
                 alerted.get(notice.key, set()).update(names)
             for name in names:
                 if not why_needless(tx, name, notice.fields):
-                    sent = replace(notice, severity="warning") if name in paged else notice
-                    by_target.setdefault(name, []).append(sent)
-        for name, notices in by_target.items():
-            self._put(tx, name, notices, tx.now())
-        if entries:
-            mark = entries[-1].mark
-            tx.facts.put(SPREAD_TO, {"xact": mark.xact, "seq": mark.seq})
-        return len(entries)
+                    yield name, entry, replace(notice, severity="warning") if name in paged else notice
 
     @staticmethod
     def _put(tx: Tx, name: str, news: Sequence[RoutedNotice], now: Micros) -> None:
@@ -100,7 +138,8 @@ class NotificationRouter:
     def _groups(self, entry: JournalEntry) -> list[str]:
         named = entry.detail.get("groups", [entry.detail.get("group")])
         groups = [group for group in named if isinstance(group, str)] if isinstance(named, list) else []
-        return groups or [self._group_of(entry.subject)]
+        service = self._surroundings.service_of(entry.subject)
+        return groups or ["" if service is None else service.group]
 
 
 def _new(tx: Tx, limit: int) -> Sequence[JournalEntry]:

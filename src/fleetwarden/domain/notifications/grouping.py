@@ -66,7 +66,11 @@ class Line(Record, omit_defaults=True):
 
 
 class Fields(Record, omit_defaults=True):
-    """The structured part of a message. `kind` is a `NoticeKind`, and `link` is a path in the console."""
+    """The structured part of a message. `kind` is a `NoticeKind`, and `link` is a path in the console.
+
+    The fields from `title` on are for quiet targets. A message that is made from records has a `title`, its `details`
+    and the label of its next `step`. Any other has the `condition` of its service, such as "web is up".
+    """
 
     kind: str = ""
     resolved: bool = False
@@ -77,6 +81,10 @@ class Fields(Record, omit_defaults=True):
     cause: str = ""
     output: str = ""
     blocked_by: str = ""
+    title: str = ""
+    details: tuple[str, ...] = ()
+    step: str = ""
+    condition: str = ""
 
 
 class RoutedNotice(Record):
@@ -222,6 +230,8 @@ def _rest(kept: Sequence[Delivery], critical: bool) -> int | None:
 
 def _due(kept: Sequence[Delivery], notice: RoutedNotice, now: Micros) -> Micros:
     """Return the send time. A critical notice is immediate, but a repeat waits for the end of the window."""
+    if notice.fields.title and not notice.awaits:  # it has waited on a quiet target's agenda
+        return now
     if notice.severity != CRITICAL:
         return now + WINDOW
     same = [

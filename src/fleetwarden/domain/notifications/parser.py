@@ -12,6 +12,7 @@ from collections.abc import Collection, Mapping
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.parsing.nodes import Findings, Node
+from fleetwarden.domain.parsing.spellings import as_time_of_day
 from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, text, word
 from fleetwarden.domain.records import Record
 
@@ -20,7 +21,7 @@ __all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "is
 SEVERITIES = ("critical", "error", "warning", "info")
 KINDS = tuple(kind.value for kind in NoticeKind)
 TARGETS_MAX, ROUTES_MAX = 64, 256
-_SWITCHES = ("output", "repeats")  # of a target
+_SWITCHES = {"output": True, "repeats": True, "quiet": False}  # of a target, with their defaults
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{1,31}://\S+")
 
@@ -29,7 +30,8 @@ class Target(Record):
     """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`.
 
     `secret` or `secret_file` signs a webhook's requests. Without `output`, no message quotes what a service printed.
-    Without `repeats`, it gets no message that only repeats one of an incident.
+    Without `repeats`, it gets no message that only repeats one of an incident. A `quiet` target gets one message for
+    each story, and its report daily at `report_at` (HH:MM) if that is set.
     """
 
     name: str
@@ -40,6 +42,8 @@ class Target(Record):
     secret_file: str = ""
     output: bool = True
     repeats: bool = True
+    quiet: bool = False
+    report_at: str = ""
     line: int = 0
 
     def __repr__(self) -> str:
@@ -125,17 +129,20 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
         found.problem(value, f"{location}: {value.shape} was given, expected {{url_file: FILE}} or {{url: …}}")
         return None
     before = len(found.problems)
-    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file", *_SWITCHES))
+    keys = found.keys(value, ("url", "url_file", "plugin", "secret", "secret_file", "report_at", *_SWITCHES))
     for field in _SWITCHES:
         if field in keys and not isinstance(keys[field].value, bool):
             found.problem(keys[field], f"{location}.{field}: {described(keys[field])}, expected true or false")
-    output, repeats = (field not in keys or keys[field].value is True for field in _SWITCHES)
-    signing = {
+    output, repeats, quiet = (
+        keys[field].value is True if field in keys else default for field, default in _SWITCHES.items()
+    )
+    report_at = _report_at(found, location, keys["report_at"], quiet=quiet) if "report_at" in keys else ""
+    signing: dict[str, str] = {
         field: text(found, f"{location}.{field}", keys[field], show=False) or ""
         for field in ("secret", "secret_file")
         if field in keys
     }
-    keys = {field: given for field, given in keys.items() if field not in (*signing, *_SWITCHES)}
+    keys = {field: given for field, given in keys.items() if field not in (*signing, *_SWITCHES, "report_at")}
     if len(signing) > 1:
         found.problem(key, f"{location}: give secret_file or secret, not both")
     if len(found.problems) > before:
@@ -156,7 +163,18 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
     if signing and (field == "plugin" or (field == "url" and not is_http(written))):
         found.problem(key, f"{location}: a secret only signs http(s):// webhooks: remove it")
         return None
-    return Target(name=str(key.value), line=key.line, output=output, repeats=repeats, **{field: written}, **signing)
+    texts = {field: written, "report_at": report_at, **signing}
+    return Target(name=str(key.value), line=key.line, output=output, repeats=repeats, quiet=quiet, **texts)
+
+
+def _report_at(found: Findings, location: str, node: Node, *, quiet: bool) -> str:
+    """Return the time of a target's daily report as HH:MM."""
+    written = as_time_of_day(node.value) if isinstance(node.value, str) else None
+    if written is None:
+        found.problem(node, f'{location}.report_at: {described(node)}, expected a time of day such as "08:00"')
+    elif not quiet:
+        found.problem(node, f"{location}.report_at: only a quiet target gets a report: add quiet: true")
+    return written or ""
 
 
 def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route, ...]:

@@ -10,7 +10,7 @@ import re
 
 from fleetwarden.domain.parsing.durations import parse_duration
 
-__all__ = ["as_boolean", "as_hours", "as_list", "as_seconds", "as_urls", "unquoted"]
+__all__ = ["as_boolean", "as_hours", "as_list", "as_seconds", "as_time_of_day", "as_urls", "unquoted"]
 
 _QUOTES = "\"'"
 _YES = ("true", "t", "yes", "y", "on", "1")
@@ -68,6 +68,13 @@ def as_hours(text: str) -> str | None:
         return None
     start, end = _time_of_day(*found.group(1, 2, 3)), _time_of_day(*found.group(4, 5, 6))
     return f"{start}-{end}" if start and end else None
+
+
+def as_time_of_day(text: str) -> str | None:
+    """Rewrite a time of day, such as `8:00` or `8am`, as `HH:MM`."""
+    found = re.fullmatch(r"([0-9]{1,2})(?::([0-9]{2}))? ?([ap]m)?", unquoted(text).lower())
+    written = None if found is None else _time_of_day(*found.groups())
+    return written if written and re.fullmatch(r"([01][0-9]|2[0-3]):[0-5][0-9]", written) else None
 
 
 def _time_of_day(hour: str, minute: str | None, half: str | None) -> str | None:

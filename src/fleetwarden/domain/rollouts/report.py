@@ -19,6 +19,7 @@ from fleetwarden.domain.sentences import clipped, listed, prose
 __all__ = [
     "BYTES_READ",
     "LINES_READ",
+    "OLD_REPLICAS_RUN",
     "excerpt",
     "failure_cause",
     "failure_report",
@@ -27,9 +28,11 @@ __all__ = [
     "revert_note",
     "stale_job_note",
     "success_report",
+    "warnings_of",
 ]
 
 LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
+OLD_REPLICAS_RUN = "its old replicas run again"
 _REVERTED = "the old container of "
 _ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic):")
 
@@ -102,6 +105,12 @@ def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:
     routine = (_REVERTED, LAST_OUTPUT, DATA_STAYS)
     has_unusual_note = any(note and not note.startswith(routine) for note in rollout.notes)
     return bool(_precautions(rollout)) or has_unusual_note
+
+
+def warnings_of(rollout: Rollout | None) -> list[str]:
+    """Return the notes of a rollout that a person should read, such as what has happened to the data."""
+    notes = () if rollout is None else rollout.notes
+    return [note for note in notes if note and not note.startswith((_REVERTED, OLD_REPLICAS_RUN, LAST_OUTPUT))]
 
 
 def _precautions(rollout: Rollout) -> list[str]:

@@ -20,7 +20,7 @@ from fleetwarden.domain.rollouts.decisions import (
     with_stop_undone,
     without_replacement,
 )
-from fleetwarden.domain.rollouts.report import leftover_job_note, stale_job_note
+from fleetwarden.domain.rollouts.report import OLD_REPLICAS_RUN, leftover_job_note, stale_job_note
 from fleetwarden.domain.rollouts.retries import rejection_to_retry
 
 __all__ = ["fenced", "settled"]
@@ -128,7 +128,7 @@ def _after_refusal(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
 def _after_start_of_all(rollout: Rollout, outcome: Outcome) -> Rollout:
     """Record that the rollout no longer keeps any replica stopped. If their start has failed, a repair follows."""
     has_old_replicas = any(each not in rollout.replaced for each in rollout.stopped)
-    usual = "its old replicas run again" if has_old_replicas else ""
+    usual = OLD_REPLICAS_RUN if has_old_replicas else ""
     return noted(replace(rollout, stopped=()), outcome.detail or usual)
 
 

@@ -35,7 +35,7 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock, FakeIds, FakeSignals
 from fleetwarden.web.api.context import Serving
 from fleetwarden.web.application import create_app
-from tests.histories.guarantees import configuration
+from tests.histories.guarantees import configuration, phone
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.oracle import Finding
 from tests.histories.guarantees.simulated.application import applications
@@ -78,6 +78,7 @@ class SimulatedWorld(ExitStack):
     def __init__(self, story):
         super().__init__()
         self.story, self.clock, self.ids, self.signals = story, CoarseClock(), FakeIds(), FakeSignals()
+        self.phone = []  # the messages to a quiet target, with their times
         self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
         self.managed, self.twin = self._platform(self.interruptions), self._platform([])
         self._transport, self._writable, self._busy_until = Transport(self.managed), True, 0
@@ -126,6 +127,9 @@ class SimulatedWorld(ExitStack):
             yield from self._transport.discovery_patches()
 
     def _receive(self, message):
+        if message.priority:
+            self.phone.append((self.now(), message))
+            return
         self.messages.append((self.now(), {**message.fields, "text": message.body}))
 
     def _configure(self):
@@ -136,7 +140,7 @@ class SimulatedWorld(ExitStack):
             return configuration.entry(self.story, shape, version, mistyped=mistyped, **self.managed.block(shape))
 
         entries = [entry(shape) for shape in self.story.shapes if not shape.selected]
-        configuration.write(self.folder, self.story, entries, "http://127.0.0.1:9/")
+        configuration.write(self.folder, self.story, entries, "http://127.0.0.1:9/", phone=True)
         self._due["configuration"] = 0
 
     def _start_plane(self):
@@ -355,7 +359,7 @@ def play(story):
     """The findings of a story, and its trace."""
     with SimulatedWorld(story) as world:
         history = History(story, world.start())
-        findings = history.play()
+        findings = [*history.play(), *phone.findings(world)]
         findings += [Finding("exception", "", each["exception"][-400:]) for each in world.logs if "exception" in each][
             :1
         ]

@@ -1,0 +1,127 @@
+"""Read the records that a quiet message is made of."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cached_property
+
+from fleetwarden.controllers.state.names import version_names
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.fleet import ObservedService
+from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
+from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
+from fleetwarden.domain.quiet import messages
+from fleetwarden.domain.quiet.messages import FailedRelease, IncidentFacts
+from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.rollouts.names import Names, short
+from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.rollouts.report import warnings_of
+from fleetwarden.domain.rollouts.versions import SNAPSHOT
+from fleetwarden.domain.updates.changes import VersionChange, available_change, version_change
+from fleetwarden.domain.updates.model import Update
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["Records"]
+
+SERVICES_MAX = 10  # of an incident, whose releases are read
+LEAD: Micros = 60 * SECOND  # a release may fail this long before its incident opens
+
+
+class Records:
+    """The view of one transaction. `seen` returns a service's last observation, if this plane has one."""
+
+    def __init__(self, tx: Tx, seen: Callable[[str], ObservedService | None]) -> None:
+        self._tx = tx
+        self._seen = seen
+
+    @cached_property
+    def faults(self) -> Mapping[str, Fault]:
+        return self._tx.faults.all()
+
+    @cached_property
+    def updates(self) -> Mapping[str, Update]:
+        return self._tx.updates.all()
+
+    def names(self, service: str) -> Names:
+        """Return the short names of a service's versions."""
+        return version_names(self._tx, [service]).get(service, {})
+
+    def condition(self, service: str) -> str:
+        """Say whether a service serves. Return "" for a subject that is no observed service."""
+        return messages.condition(service, self.faults.get(service), self._seen(service))
+
+    def release_of(self, record: OutboxRecord) -> Release | None:
+        """Return the release that an action has made, if any."""
+        releases = self._tx.releases.of(record.request.target).releases
+        return next((each for each in releases if each.action_seq == record.seq), None)
+
+    def change(self, service: str, release: Release) -> VersionChange:
+        """Return the versions before and after a release."""
+        return version_change(self._tx.releases.of(service), release, self.updates.get(service))
+
+    def offer(self, update: Update) -> VersionChange:
+        """Return the running and the available version."""
+        names = version_names(self._tx, [update.service], present=True)
+        return available_change(update, names.get(update.service, {}))
+
+    def snapshot_of(self, request: ActionRequest) -> Release | None:
+        """Return the release whose snapshot this request restores, if it restores one."""
+        application = application_of(request)
+        restores = SNAPSHOT in request.params or (application is not None and application.stops_for_s)
+        if request.kind != Kind.ROLLBACK or not restores or request.is_manual:  # a person may name any snapshot
+            return None
+        history = self._tx.releases.of(request.target)
+        copied = None if history.latest is None else history.copied_before(history.latest)
+        return copied if copied is not None and copied.stopped_at else None
+
+    def incident(self, incident: Incident) -> IncidentFacts:
+        """Return an incident with the records behind it."""
+        step = incident.steps[0] if incident.steps else None
+        approval = None
+        if step is not None and step.action is Remedy.APPROVE and step.ref:
+            approval = self._tx.approvals.get(parse_id("A", step.ref))
+        return IncidentFacts(
+            incident=incident,
+            faults={each.name: self.faults[each.name] for each in incident.services if each.name in self.faults},
+            failed=self._failed_release(incident),
+            approval=approval,
+            snapshot=None if approval is None else self.snapshot_of(approval.request),
+        )
+
+    def _failed_release(self, incident: Incident) -> FailedRelease | None:
+        """Return the release behind an incident. Of several, prefer one that has failed by itself."""
+        histories = self._tx.releases.these([each.name for each in incident.services[:SERVICES_MAX]])
+        candidates = [
+            (history, release)
+            for history in histories.values()
+            for release in history.releases
+            if release.failure is not None and not release.is_rollback
+            if release.failure.at >= incident.opened_at - LEAD or (incident.release or 0) == release.action_seq
+        ]
+        if not candidates:
+            return None
+        history, release = min(candidates, key=lambda each: (each[1].halted, each[0].service != incident.subject))
+        names, current = self.names(history.service), history.current or release
+        first_run = min(each.number for each in history.releases if each.revision.matches(current.revision))
+        return FailedRelease(
+            service=history.service,
+            release=release,
+            version=short(release.name, names) or "a release",
+            running=short(current.name, names) or "another revision",
+            runs_earlier=current.is_rollback or first_run < release.number,
+            notes=tuple(self._notes(history, release)),
+        )
+
+    def _notes(self, history: History, failed: Release) -> Iterator[str]:
+        """Yield what the rollouts of a failed release and of its rollback report, for its whole application."""
+        others = [name for name in failed.members[:SERVICES_MAX] if name != history.service]
+        for member in (history, *self._tx.releases.these(others).values()):
+            of_application = (each for each in member.releases if each.application == failed.application)
+            own = failed if member is history else next(of_application, None)
+            if own is None:
+                continue
+            rollbacks = [each for each in member.releases if each.number > own.number and each.is_rollback]
+            for release in (own, *rollbacks):
+                rollout = self._tx.outbox.get(release.action_seq).rollout if release.action_seq else None
+                for note in warnings_of(rollout):
+                    yield note if member is history else f"{member.service}: {note}"
