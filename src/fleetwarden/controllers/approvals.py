@@ -30,6 +30,7 @@ from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
+from fleetwarden.controllers.state.remedies import notify_of_renewal
 from fleetwarden.controllers.state.votes import require_approvers
 from fleetwarden.controllers.state.watch_start import requeue_rollback
 from fleetwarden.domain.actions import (
@@ -68,6 +69,7 @@ log = structlog.get_logger(__name__)
 WORK_KIND = "approved_action"
 _Seen: TypeAlias = tuple[Service | None, ObservedService | None]  # a declaration and the observation made with it
 RETRY_S = 5.0  # while a freeze, rate limit or other action blocks a granted request
+_NEXT_REQUEST = "The new request follows within seconds: fleetwarden approvals list"
 
 
 class VoteResult(StrEnum):
@@ -138,7 +140,7 @@ class ApprovalService:
             tx.after_commit(self._wakes.reconciler(granted.request.target))
             next_ = "may be claimed" if executed_externally(granted.request) else "will be executed on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
-                next_ = f"it needs another approval, because {ruling.reason}"
+                next_ = f"it needs another approval, because {ruling.reason}. {_NEXT_REQUEST}"
             obstacle = ruling.reason if ruling.verdict is Verdict.DENY else _unobserved(subject)
             waits = f"; deferred: {obstacle}" if obstacle else f": {next_}"
             return VoteResult.GRANTED, granted, f"{granted.id} is granted{waits}"
@@ -443,6 +445,7 @@ class ApprovalService:
             tx, self._configuration.current(), tx.decisions.get(decision_seq), ruling.reason, waives, ruling.approvers
         )
         tx.approvals.replaced(approval.seq, new.seq)
+        notify_of_renewal(tx, new)
         return Step.done(f"requested again as {new.id}: {ruling.reason}")
 
     def _answerable(self, tx: Tx, seq: int, by: str) -> ActionApproval:

@@ -96,5 +96,7 @@ def test_a_fallback_is_a_minimum_while_the_signal_is_lost(site, pace, source_fai
     site.restart()
     assert site.run(40) == count
     assert site.run(60) == without_signal
+    reasons = [each.request.reason for each in site.plane.store.read(lambda tx: tx.outbox.list(Page()))]
+    assert any("below its fallback for a lost signal" in reason for reason in reasons) == (count < without_signal)
     site.signals.signal_values = FakeSignals({("web", "q"): 1}).signal_values
     assert site.run(120) == 1

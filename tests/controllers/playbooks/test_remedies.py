@@ -137,6 +137,28 @@ def test_a_granted_rollback_does_not_undo_a_later_release(world):
     assert (world.bench.approvals()[0].status, world.versions()) == (ApprovalState.SUPERSEDED, {"1.2"})
 
 
+@pytest.mark.parametrize("helps", [True, False])
+def test_a_fix_that_overtakes_a_pending_rollback_gets_time_to_resolve_the_alert(world, helps):
+    world.verified("1.1")
+    seq = world.fire(ROLLBACK, class_=EventClass.PRESSURE)
+    world.declare("1.2")
+    world.wait(120)
+    assert (world.bench.approvals()[0].status, len(reports(world.ward))) == (ApprovalState.SUPERSEDED, 1)
+    if helps:
+        world.resolve()
+    world.wait(700)
+    assert (world.status(seq), len(reports(world.ward))) == (("resolved", 1) if helps else ("failed", 2))
+
+
+def test_a_second_approval_of_a_remedy_is_named_with_the_severity_of_the_alert(world):
+    world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
+    world.fire(RESTART)
+    world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED, blast=(0, 3600)))
+    world.grant()
+    severity, text = max(reports(world.ward), key=lambda report: "A-2" in report[1])
+    assert (severity, "waits for another approval, A-2" in text) == ("critical", True)
+
+
 def test_a_restart_that_does_not_help_is_reported_once_and_not_repeated_for_the_firing(world):
     seq = world.fire(RESTART)
     other_pod = world.fire(RESTART, fingerprint="other")
@@ -144,7 +166,7 @@ def test_a_restart_that_does_not_help_is_reported_once_and_not_repeated_for_the_
     late_pod = world.fire(RESTART, fingerprint="late")
     world.wait(3600)
     [(severity, text)] = reports(world.ward)
-    assert (severity, "no help: resolved ended as not helped" in text) == ("critical", True)
+    assert (severity, "no help: the remedy has not helped" in text) == ("critical", True)
     assert [world.status(each) for each in (seq, other_pod, late_pod)] == ["failed", "repeat", "repeat"]
     assert world.remedies() == [Kind.RESTART]
     for fingerprint in ("app", "other", "late"):
@@ -271,6 +293,17 @@ def test_an_autoscaled_service_keeps_scaling_above_its_raised_minimum_and_later_
     assert [count_under(load) for load in (0, 50, 0)] == [4, 5, 4]
     world.wait(3600)
     assert count_under(0) == 1
+
+
+def test_a_scale_up_to_the_minimum_of_a_playbook_names_that_minimum(world):
+    scaling = Scaling(world.bench, scaled("app", min=1, max=5, scale_up_step=5))
+    world.fire(SCALE)
+    world.bench.substrate.scaled("app", 2)
+    for _ in range(8):
+        world.bench.clock.advance(30)
+        scaling.load(0, "app")
+        scaling.round()
+    assert "below the minimum that a playbook has set (O-1)" in world.bench.records()[0].request.reason
 
 
 def test_scaling_stays_within_the_maximum(world):

@@ -46,6 +46,7 @@ class ScaleCandidate(Record):
     reason: str
     readings: tuple[Reading, ...]
     targets: tuple[float, ...]
+    floor: str = ""  # the lower bound that raises the count, such as "its fallback"
 
 
 class ProposalBuilder:
@@ -117,8 +118,8 @@ class ProposalBuilder:
                 self.cooling[name] = pause
                 _hold(verdicts, inputs, row, Reason.SKIP_COOLDOWN if running else Reason.SKIP_UNKNOWN_COOLDOWN)
                 continue
-            reason = Reason(int(verdicts.reason[row]))
-            desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()), int(floors[row]))
+            reason, floor = Reason(int(verdicts.reason[row])), int(floors[row])
+            desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()), floor)
             if block.behavior is not None and current <= desired < verdicts.desired[row]:
                 self._retry_after(next_increase_s(block.behavior, [*changes[name], (0, desired - current)]), look.at)
             verdicts.desired[row], verdicts.reason[row] = desired, reason
@@ -140,6 +141,9 @@ class ProposalBuilder:
                 reason=reason.code,
                 readings=tuple(inputs.of(table, row)),
                 targets=tuple(signal.target for signal in block.signals),
+                floor=_floor(services[name], floor, int(inputs.columns.floor[row]))
+                if current < desired <= floor
+                else "",
             )
         return found
 
@@ -297,14 +301,25 @@ def _summary(mover: ScaleCandidate) -> list[dict[str, JsonValue]]:
     ]
 
 
+def _floor(service: Service, floor: int, fallback: int) -> str:
+    """Name the lower bound that is in force. `fallback` is the count for a lost signal if that applies now, or 0."""
+    assert service.scaling is not None
+    if floor == fallback:
+        return "its fallback for a lost signal"
+    if floor > service.scaling.min:
+        return "a scheduled minimum"
+    # A person's override sets a state or a count, and one with a count ends autoscaling.
+    by_playbook = service.override and service.state_wish is None
+    return f"the minimum that a playbook has set ({service.override})" if by_playbook else "its minimum"
+
+
 def _reason(mover: ScaleCandidate) -> str:
     parts = [
         f"{reading.signal} {reading.value:g} {reading.unit} ({reading.aggregation.value}, target {target:g})"
         for reading, target in zip(mover.readings, mover.targets, strict=True)
         if isinstance(reading, Sample)
     ]
-    bound = (
-        "below its minimum, a scheduled floor or its fallback" if mover.desired > mover.current else "above its maximum"
-    )
-    detail = ", ".join(parts) or f"the count is {bound}; no sample is usable"
+    if mover.floor:
+        parts.insert(0, f"the count is below {mover.floor}")
+    detail = ", ".join(parts) or "the count is above its maximum; no sample is usable"
     return f"{mover.current} → {mover.desired} replicas: {detail}"

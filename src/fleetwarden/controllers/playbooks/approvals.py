@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.state.alerts import firing_with
+from fleetwarden.controllers.state.remedies import is_overtaken
 from fleetwarden.domain.actions import ActionApproval, OutboxRecord
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS, ApprovalState
 from fleetwarden.domain.playbooks.model import RESOLVED_FIRST, End
 from fleetwarden.ports.stores import Tx
@@ -12,6 +14,7 @@ from fleetwarden.ports.stores import Tx
 __all__ = ["action_of_approval"]
 
 RENEWALS_MAX = 20
+FIX_WAIT: Micros = 600 * SECOND  # for the alert to resolve, if a fix has made the rollback needless
 
 
 def action_of_approval(tx: Tx, run: PlaybookRun, seq: int) -> OutboxRecord | StepOutcome | Wait | End:
@@ -26,6 +29,8 @@ def action_of_approval(tx: Tx, run: PlaybookRun, seq: int) -> OutboxRecord | Ste
         return RESOLVED_FIRST
     if approval.status is ApprovalState.REJECTED:
         return End(status="left_alone", reason=f"{approval.id} was {approval.note}")
+    if is_overtaken(tx, approval.request) and tx.now() - (approval.ended_at or 0) < FIX_WAIT:
+        return Wait(seconds=POLL_S, reason="a later release runs, and may resolve the alert")
     return StepOutcome(word="not_executed", ok=False, detail={"reason": f"{state}: {approval.note}"})
 
 

@@ -9,11 +9,12 @@ from fleetwarden.controllers.state.alerts import firing_with
 from fleetwarden.controllers.state.applications import removed_snapshot, watch_of_release
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.controllers.state.watch_finish import end_watch
-from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339, show_id
 from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.playbooks.remedies import Remedy, count_limit, remedy_of
 from fleetwarden.domain.reconciliation.overrides import PLAYBOOK_AUTHOR
 from fleetwarden.domain.reconciliation.ownership import not_ours, writer_conflict
@@ -24,7 +25,7 @@ from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["begin_remedy", "count_obstacle", "remedy_obstacle"]
+__all__ = ["begin_remedy", "count_obstacle", "is_overtaken", "notify_of_renewal", "remedy_obstacle"]
 
 
 def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService | None) -> str | None:
@@ -87,6 +88,34 @@ def _rollback_obstacle(
     if release is None or seen is None or request.revision is None:
         return None
     return cannot_restore(request.revision, service, seen) or removed_snapshot(tx, history, release) or None
+
+
+def is_overtaken(tx: Tx, request: ActionRequest) -> bool:
+    """Whether the request is a playbook's rollback of a release that another has replaced meanwhile."""
+    remedy = remedy_of(request)
+    if remedy is None or request.kind != Kind.ROLLBACK:
+        return False
+    history = tx.releases.of(request.target)
+    return any(each.number > remedy.release for each in history.effective)
+
+
+def notify_of_renewal(tx: Tx, approval: ActionApproval) -> None:
+    """Report with the alert's severity that a granted remedy waits for a further approval."""
+    request = approval.request
+    remedy = remedy_of(request)
+    if remedy is None or not _alert_fires(tx, remedy):
+        return
+    stored = tx.events.get(remedy.event)
+    alert = stored.event
+    text = f"its remedy waits for another approval, {approval.id}, because {approval.reason}"
+    tx.journal.write(
+        topic="notice",
+        actor=f"{PLAYBOOK_AUTHOR}{remedy.playbook}",
+        subject=request.target,
+        severity=alert.severity.value,
+        summary=f"{request.target}: {alert.summary or alert.status}: {text} ({alert.source}, {stored.id})",
+        detail={**NoticeKind.ALERT.detail(), "event": stored.id, "playbook": remedy.playbook, UNCOVERED: True},
+    )
 
 
 def begin_remedy(tx: Tx, record: OutboxRecord, service: Service) -> None:

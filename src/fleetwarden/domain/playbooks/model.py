@@ -115,6 +115,7 @@ class End(Record):
     reason: str = ""
 
 
+_FAILURES = {"not_helped": "the remedy has not helped", "not_possible": "the remedy is not possible"}
 RESOLVED_FIRST = End(status="resolved", reason="the alert resolved before any action")
 
 Playbook = Callable[[StoredEvent, ObservedService | None, Sequence[Entry]], PlaybookStep | End]
@@ -241,7 +242,8 @@ def first_failure(log: Sequence[Entry]) -> Entry | None:
 
 def describe_failure(failed: Entry) -> str:
     """Return the words for a failed step: its kind, its outcome and the reason."""
-    text = f"{failed.get('kind')} ended as {str(failed.get('outcome')).replace('_', ' ')}"
+    outcome = str(failed.get("outcome"))
+    text = _FAILURES.get(outcome) or f"{failed.get('kind')} ended as {outcome.replace('_', ' ')}"
     return f"{text} ({failed['reason']})" if failed.get("reason") else text
 
 
