@@ -41,6 +41,35 @@ def generated(tmp_path, source="docker", **variables):
     return generate(source, load_settings(None, variables, working_dir=tmp_path / "a b"), variables)
 
 
+URLS = "ntfy://127.0.0.1/home https://127.0.0.1/hook json://127.0.0.1/feed pagerduty://key@key"
+
+
+def test_only_targets_that_people_read_get_the_quiet_style(tmp_path):
+    files = generated(tmp_path, FLEET_NOTIFY=URLS, FLEET_NOTIFY_QUIET="true", FLEET_REPORT_AT="8am")
+    targets = yaml.safe_load(files["notify.yml"])["targets"].values()
+    assert [(each.get("quiet"), each.get("report_at")) for each in targets] == [(True, "08:00"), *[(None, None)] * 3]
+
+
+@pytest.mark.parametrize(
+    ("variable", "by_init", "quiet"),
+    [({}, False, False), ({}, True, True), ({"FLEET_NOTIFY_QUIET": "no"}, True, False)],
+)
+def test_the_quiet_style_is_opt_in_except_for_init(tmp_path, variable, by_init, quiet):
+    variables = {"FLEET_NOTIFY": URLS, **variable}
+    files = generate("docker", load_settings(None, variables, working_dir=tmp_path), variables, quiet=by_init)
+    assert ("quiet: true" in files["notify.yml"]) == quiet
+
+
+def test_a_time_of_the_report_needs_the_quiet_style(tmp_path):
+    with pytest.raises(Misconfigured, match="FLEET_REPORT_AT"):
+        generated(tmp_path, FLEET_NOTIFY=URLS, FLEET_REPORT_AT="08:00")
+
+
+def test_a_variable_sets_the_lowest_severity(tmp_path):
+    [route] = yaml.safe_load(generated(tmp_path, FLEET_NOTIFY=URLS, FLEET_NOTIFY_LEVEL="Error")["notify.yml"])["routes"]
+    assert route["severity"] == ["critical", "error"]
+
+
 @pytest.mark.parametrize("source", ["docker", "swarm"])
 def test_the_files_are_valid_and_name_the_same_data_folder(tmp_path, source):
     files = generated(tmp_path, source, **EVERYTHING)

@@ -33,7 +33,7 @@ KEY = b"k" * 32
 SECRET = "whsec_" + base64.b64encode(KEY).decode()
 
 
-def message(*summaries, severity="critical", key="incident:shop/1", resolved=False):
+def message(*summaries, severity="critical", key="incident:shop/1", resolved=False, quiet=False):
     lines = tuple(Line(at=1, summary=summary) for summary in summaries or ["shop is down"])
     delivery = Delivery(
         seq=5,
@@ -50,7 +50,7 @@ def message(*summaries, severity="critical", key="incident:shop/1", resolved=Fal
         key=key,
         fields=Fields(kind="incident", resolved=resolved, incident="INC-3", approval="A-7"),
     )
-    return message_of(delivery, "h1", LINK)
+    return message_of(delivery, "h1", LINK, quiet=quiet)
 
 
 LONG = message(*(f"shop {number} " + "障害_* 🔥" * 200 for number in range(10)))
@@ -268,6 +268,14 @@ def test_ntfy_opens_the_link_and_pages_with_high_priority(ntfy, send):
     assert (resolved["title"], resolved.get("priority", 3)) == ("[resolved] shop is down", 3)
     assert (custom["click"], custom["priority"]) == ("https://other.example/", 2)
     assert (LINK in long["message"].split(), "attachment" in long) == (True, False)
+
+
+@pytest.mark.needs("ntfy")
+def test_only_the_quiet_style_has_a_low_priority(ntfy, send):
+    for quiet in (True, False):
+        for severity in ("info", "warning", "critical"):
+            send(ntfy.url("ops"), message(severity=severity, quiet=quiet))
+    assert [each.get("priority", 3) for each in ntfy.messages("ops")] == [2, 3, 4, 3, 3, 4]
 
 
 def test_a_short_limit_cuts_the_state_before_the_next_step():

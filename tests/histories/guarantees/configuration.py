@@ -33,7 +33,7 @@ def entry(story, shape, version, *, mistyped=False, **substrate):
     return {"name": shape.name, **substrate} | {key: value for key, value in optional.items() if value}
 
 
-def write(folder, story, entries, webhook, *, phone=False):
+def write(folder, story, entries, webhook, *, phone=None):
     def rule(kind, most):
         tier = "approval_required" if kind in story.needs_approval else "auto_notify"
         return {"kind": f"{kind}_service", "target": "*", "tier": tier, "rate_limit": {"max": most, "window_s": 3600}}
@@ -43,7 +43,7 @@ def write(folder, story, entries, webhook, *, phone=False):
     selectors = {"discover": [{"from": "docker", "selector": "selected", "mode": "live"}]}
     targets = {"oncall": {"url": webhook} | ({} if story.repeats else {"repeats": False})}
     if phone:
-        targets["phone"] = {"url": webhook, "quiet": True}
+        targets["phone"] = {"url": webhook, **phone}
     files = {
         "fleet.yml": {"services": entries} | (selectors if any(each.selected for each in story.shapes) else {}),
         "policy.yml": {

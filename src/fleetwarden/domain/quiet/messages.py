@@ -19,7 +19,7 @@ from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.quiet.agenda import REPEATED_REPAIRS, ReportLine, Topic, local_time
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import APPROVAL, Release
+from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Release
 from fleetwarden.domain.rollouts.versions import UNCOVERED_DATA
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.domain.updates.changes import VersionChange
@@ -121,7 +121,7 @@ def incident_open(facts: IncidentFacts, zone: tzinfo) -> Text:
         *_unless_in(cause, notes),
     )
     return Text(
-        title=_titled(_impact(incident), _trouble(facts), _call(facts)),
+        title=_titled(_impact(facts), _trouble(facts), _call(facts)),
         cause=cause,
         output=output,
         details=_sentences(details),
@@ -135,9 +135,9 @@ def _failing(incident: Incident) -> list[Affected]:
     return sorted(failing, key=lambda each: each.name != incident.subject)
 
 
-def _impact(incident: Incident) -> str:
+def _impact(facts: IncidentFacts) -> str:
     """Say which services fail, and whether they serve."""
-    failing = _failing(incident)
+    incident, failed, failing = facts.incident, facts.failed, _failing(facts.incident)
     if not failing:
         return _recovery(incident)
     if incident.kind is IncidentKind.UNOBSERVED:
@@ -148,6 +148,8 @@ def _impact(incident: Incident) -> str:
         return f"{listed(down, len(down) + unlisted)} are down"
     if down:
         return f"{down[0]} is down"
+    if failed is not None and failed.release.runs and failed.release.cause is FailureCause.PORT:
+        return f"{failed.service} is not answering"  # although it counts as ready, for lack of a health check
     return f"{failing[0].name} {_state(failing[0].ready, failing[0].total)}"
 
 
@@ -157,7 +159,7 @@ def _trouble(facts: IncidentFacts) -> str:
     if incident.storms:
         return "repairs are paused"
     if failed is not None:
-        is_named = _impact(incident).startswith(f"{failed.service} is ")
+        is_named = _impact(facts).startswith(f"{failed.service} is ")
         event = f"{'' if is_named else failed.service} {failed.version} {failed.release.ending}".strip()
         if any(fault.reason is Reason.MIGRATED_DATA for fault in facts.faults.values()):
             return f"{event}, and {failed.running} may not fit the data"

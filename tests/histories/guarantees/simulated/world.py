@@ -78,6 +78,7 @@ class SimulatedWorld(ExitStack):
     def __init__(self, story):
         super().__init__()
         self.story, self.clock, self.ids, self.signals = story, CoarseClock(), FakeIds(), FakeSignals()
+        self.phone_options = {"quiet": True}
         self.phone = []  # the messages to a quiet target, with their times
         self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
         self.managed, self.twin = self._platform(self.interruptions), self._platform([])
@@ -140,7 +141,7 @@ class SimulatedWorld(ExitStack):
             return configuration.entry(self.story, shape, version, mistyped=mistyped, **self.managed.block(shape))
 
         entries = [entry(shape) for shape in self.story.shapes if not shape.selected]
-        configuration.write(self.folder, self.story, entries, "http://127.0.0.1:9/", phone=True)
+        configuration.write(self.folder, self.story, entries, "http://127.0.0.1:9/", phone=self.phone_options)
         self._due["configuration"] = 0
 
     def _start_plane(self):

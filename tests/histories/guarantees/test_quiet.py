@@ -1,0 +1,155 @@
+"""What a quiet target hears of each ordinary story, on the simulated engine."""
+
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+
+from fleetwarden.controllers.notifications.quiet import review
+from tests.histories.guarantees.simulated.world import SimulatedWorld
+from tests.histories.guarantees.story import COMPOSE, Event, Shape, Story
+from tests.histories.guarantees.test_examples import application
+from tests.histories.guarantees.world import Build
+
+WEB = Shape("web", released_by="follow")
+THREE = tuple(replace(WEB, name=name) for name in ("web", "queue", "worker"))
+
+
+@contextmanager
+def running(*shapes, story=None, phone=(), **policy):
+    with SimulatedWorld(story or Story(COMPOSE, shapes, (), **policy)) as world:
+        world.phone_options.update(phone)
+        yield world.start()
+        assert [each["exception"] for each in world.logs if "exception" in each] == []
+
+
+def release(world, behaviour, *names, number=2):
+    for name in names or ["web"]:
+        world.begin(Event(0, "release", name), Build(number, behaviour))
+
+
+@contextmanager
+def during(world, kind, *names):
+    events = [Event(0, kind, name, lasts_s=1) for name in names or [""]]
+    for event in events:
+        world.begin(event, None)
+    yield
+    for event in events:
+        world.end(event)
+
+
+def heard(world, seconds=900):
+    world.wait(seconds)
+    return [(message.priority, message.title) for _, message in world.phone]
+
+
+def body(world, index=-1):
+    return world.phone[index][1].body
+
+
+def test_the_good_updates_of_a_poll_are_one_report_which_survives_a_restart():
+    with running(*THREE) as world:
+        release(world, "good", "web", "queue", "worker")
+        assert heard(world, 200) == []
+        with during(world, "plane_outage"):
+            world.wait(5)
+        assert heard(world) == [("low", "3 updated")]
+        assert "web 1.0 → 2.0" in body(world).splitlines()
+        assert sum("is done" in each["text"] for _, each in world.messages) == 3
+
+
+def test_a_daily_report_waits_for_its_time():
+    with running(WEB, phone={"report_at": "08:30"}) as world:  # the story begins at 08:00
+        release(world, "good")
+        assert heard(world, 1500) == []
+        assert heard(world, 400) == [("low", "web is updated to 2.0")]
+
+
+@pytest.mark.parametrize("behaviour", ["crash", "late"])
+def test_a_bad_update_that_is_undone_is_one_message_after_its_outcome(behaviour):
+    with running(WEB) as world:
+        release(world, behaviour)
+        assert heard(world) == [("normal", "web is back up on 1.0, after 2.0 failed")]
+        assert all(part in body(world) for part in ("the last line", "2.0 will not be tried again"))
+
+
+def test_a_target_without_output_gets_none():
+    with running(WEB, phone={"output": False}) as world:
+        release(world, "crash")
+        assert (len(heard(world)), "the last line" in body(world)) == (1, False)
+
+
+def test_a_restore_is_one_page_that_says_what_happens_to_the_data_and_one_resolve():
+    with running(story=application(snapshot=True)) as world:
+        release(world, "late")
+        [(priority, title)] = heard(world, 400)
+        assert (priority, title.endswith("2.0 failed. Go back to 1.0?")) == ("high", True)
+        assert "The data returns to 08:0" in body(world)
+        assert world.command("approvals", "grant", "A-1", "--reason", "a story")[0] == 0
+        [_, (priority, title)] = heard(world)
+        assert (priority, "is back up on 1.0" in title, "restored its data" in body(world)) == ("normal", True, True)
+        assert world.phone[0][1].key == world.phone[1][1].key
+
+
+def test_an_approval_is_one_message_although_it_expires_and_is_requested_again():
+    with running(WEB, needs_approval=("deploy",)) as world:
+        release(world, "good")
+        world.wait(200)
+        for _ in range(2):  # the reminder, and the expiry
+            with during(world, "plane_outage"):
+                world.clock.advance(23.5 * 3600)
+            world.wait(200)
+        assert len(world.get("/approvals?state=pending")["items"]) == 1 < len(world.get("/approvals")["items"])
+        assert heard(world, 60) == [("normal", "web is up. Update to 2.0?")]
+
+
+def test_repairs_are_lines_of_a_report_until_they_are_one_warning():
+    with running(WEB) as world:
+        for _ in range(5):
+            world.begin(Event(0, "hang", "web"), None)
+            world.wait(700)
+        repaired = ("low", "web was restarted, and is up")
+        assert heard(world) == [repaired, repaired, ("normal", "web is up, but has needed 3 restarts within a day")]
+
+
+def test_an_outage_is_one_page_and_one_resolve():
+    with running(WEB) as world:
+        with during(world, "failing_starts", "web"):
+            [(priority, title)] = heard(world, 600)
+        assert (priority, title.startswith("web is down")) == ("high", True)
+        assert heard(world)[1:] == [("normal", "web is up again")]
+
+
+def test_a_change_of_a_person_that_works_is_silent():
+    with running(Shape("web", released_by="hand"), replace(WEB, name="queue")) as world:
+        release(world, "good")
+        world.begin(Event(0, "edit", "queue"), None)
+        world.wait(400)
+        assert world.command("rollback", "web", "--reason", "a story")[0] == 0
+        assert (heard(world), bool(world.messages)) == ([], True)
+
+
+def test_a_rollback_by_a_person_is_not_followed_by_an_offer_of_the_same_version():
+    with running(WEB) as world:
+        release(world, "good")
+        world.wait(600)
+        assert world.command("rollback", "web", "--reason", "a story")[0] == 0
+        assert heard(world) == [("low", "web is updated to 2.0")]
+
+
+def test_stops_by_hand_are_silent_for_an_hour_and_then_one_message_without_a_command():
+    with running(*THREE) as world:
+        with during(world, "stop", "web", "queue", "worker"):
+            world.wait(90)
+        assert heard(world, 300) == []
+        with during(world, "stop", "web", "queue"):
+            assert heard(world, 3500) == []
+            assert heard(world, 400) == [("low", "queue and web are still stopped by hand. No action needed")]
+        assert ("adopt" in body(world), len(heard(world, 300))) == (False, 1)
+
+
+def test_an_agenda_that_would_not_fit_the_store_is_told_at_once(monkeypatch):
+    monkeypatch.setattr(review, "AGENDA_BYTES_MAX", 10)
+    with running(WEB, phone={"report_at": "07:00"}) as world:
+        release(world, "good")
+        assert heard(world, 200) == [("low", "web is updated to 2.0")]
