@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from fleetwarden.controllers.notifications.quiet import review
+from tests.histories.guarantees import configuration
 from tests.histories.guarantees.simulated.world import SimulatedWorld
 from tests.histories.guarantees.story import COMPOSE, Event, Shape, Story
 from tests.histories.guarantees.test_examples import application
@@ -58,6 +59,18 @@ def test_the_good_updates_of_a_poll_are_one_report_which_survives_a_restart():
         assert sum("is done" in each["text"] for _, each in world.messages) == 3
 
 
+def test_an_available_version_is_offered_once_with_its_command(monkeypatch):
+    entry = configuration.entry
+    notify_only = {"follow": {"track": "digest", "interval_s": 60, "notify_only": True}}
+    monkeypatch.setattr(configuration, "entry", lambda *given, **more: entry(*given, **more) | notify_only)
+    with running(WEB) as world:
+        release(world, "good")
+        assert heard(world) == [("low", "web: 2.0 is available")]
+        assert "web 1.0 → 2.0 is available (fleetwarden updates deploy web)" in body(world)
+        release(world, "slow")  # another image of the same version
+        assert (len(heard(world)), len(world.messages)) == (1, 2)
+
+
 def test_a_daily_report_waits_for_its_time():
     with running(WEB, phone={"report_at": "08:30"}) as world:  # the story begins at 08:00
         release(world, "good")
@@ -95,7 +108,7 @@ def test_an_approval_is_one_message_although_it_expires_and_is_requested_again()
     with running(WEB, needs_approval=("deploy",)) as world:
         release(world, "good")
         world.wait(200)
-        for _ in range(2):  # the reminder, and the expiry
+        for _ in range(4):  # the reminder, the expiry, and a day until the next request
             with during(world, "plane_outage"):
                 world.clock.advance(23.5 * 3600)
             world.wait(200)

@@ -36,9 +36,9 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str], *,
             raise Misconfigured(f"{variable} does not apply to {source}", hint="remove it")
     carried = CarriedOver(settings, environment)
     urls = notify_targets(settings).urls
-    notify = _notify(
-        urls, settings, quiet=quiet if settings.fleet_notify_quiet is None else settings.fleet_notify_quiet
-    )
+    if "fleet_notify_quiet" in settings.model_fields_set:
+        quiet = settings.fleet_notify_quiet
+    notify = _notify(urls, settings, quiet=quiet)
     return {
         "fleet.yml": _registry(source, flags, settings, carried),
         "policy.yml": _policy(settings, carried, time_zone(environment)),

@@ -667,7 +667,9 @@ def _weak_tokens(settings: Settings, written: Mapping[str, _Written]) -> Iterabl
 
 
 def _close(name: str) -> str:
-    found = get_close_matches(name.upper(), list(ALIASES), n=1, cutoff=0.8)
+    found = get_close_matches(name.upper(), list(ALIASES), n=3, cutoff=0.8)
+    last_word = name.upper().rpartition("_")[2]
+    found.sort(key=lambda each: not each.endswith(f"_{last_word}"))
     return f" (did you mean {found[0]}?)" if found else ""
 
 

@@ -223,12 +223,12 @@ class LabelSettings(BaseModel):
     fleet_notify_file: Path | None = Field(
         default=None, alias="FLEET_NOTIFY_FILE", description="A file that has them on one line, read at startup."
     )
-    fleet_notify_quiet: bool | None = Field(
-        default=None,
+    fleet_notify_quiet: bool = Field(
+        default=False,
         alias="FLEET_NOTIFY_QUIET",
         description="With `up --from`: whether push, chat and mail URLs get the "
-        "[quiet style](notify-yml.md#the-quiet-style). It is off by default, but on in the shipped Compose file "
-        "and in the files of `init --by-label`.",
+        "[quiet style](notify-yml.md#the-quiet-style). The shipped Compose file sets it, "
+        "and `init --by-label` assumes it.",
     )
     fleet_report_at: Annotated[str, AfterValidator(validators.time_of_day)] = Field(
         default="",

@@ -17,6 +17,7 @@ from fleetwarden.ports.notices import Message
 
 __all__ = ["message_of", "signature"]
 
+PRODUCT = "fleetwarden"
 SUMMARY_CHARACTERS_MAX = 1000
 TITLE_CHARACTERS_MAX = 200
 _IDS = re.compile(r" \((?:watch )?([A-Z]{1,3}-\d+)\)")
@@ -90,7 +91,7 @@ def _plain(delivery: Delivery, sender: str, link: str) -> Message:
 
 def signature(sender: str) -> str:
     """Name the product and the host that it runs on."""
-    return "fleetwarden" if sender == "fleetwarden" else f"fleetwarden on {sender}"
+    return PRODUCT if sender == PRODUCT else f"{PRODUCT} on {sender}"
 
 
 def _quiet(message: Message, delivery: Delivery, sender: str) -> Message:

@@ -301,6 +301,8 @@ def offer_line(update: Update, change: VersionChange, now: Micros) -> ReportLine
     topic = Topic.HELD if update.state is UpdateState.HELD else Topic.AVAILABLE
     reason = f"is held: {update.reason}" if topic is Topic.HELD else "is available"
     command = f" ({update.command})" if update.command and update.command not in reason else ""
+    if topic is Topic.AVAILABLE and update.command:
+        command = f" (fleetwarden updates deploy {update.service})"
     title = f"{update.service}: {change.after} is available{', but held' if topic is Topic.HELD else ''}"
     text = f"{update.service} {change.text} {reason}{command}"
     return _line(topic, update.service, now, title, text, change.notes, image=update.available)
@@ -350,7 +352,7 @@ def stops(services: Sequence[str]) -> Text:
     """Say that services have been stopped by hand for a long time."""
     one = len(services) == 1
     title = f"{listed(services)} {'is' if one else 'are'} still stopped by hand. No action needed"
-    detail = f"fleetwarden leaves {'it' if one else 'them'} stopped, and goes on after the next start"
+    detail = "A stopped service is not repaired or updated until you start it"
     names = [] if listed(services).endswith(services[-1]) else [", ".join(services[:REPORT_LINES_MAX])]
     return Text(title=title, details=(*names, f"{detail}."))
 

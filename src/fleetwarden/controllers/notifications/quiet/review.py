@@ -136,7 +136,7 @@ def _report(target: QuietTarget) -> None:
     )
     if not is_due and len(msgspec.json.encode(target.agenda)) <= AGENDA_BYTES_MAX:
         return
-    offered = {each.service for each in updates.values() if each.state in OFFERED}
+    offered = {each.service for each in updates.values() if each.state in OFFERED and each.choice is None}
     lines = [line for line in target.agenda.lines if not line.image or line.service in offered]
     if lines:
         about_updates = any(line.topic in (Topic.UPDATED, Topic.AVAILABLE, Topic.HELD) for line in lines)
