@@ -96,7 +96,7 @@ class Agenda(Record, omit_defaults=True):
 
     waiting: tuple[Waiting, ...] = ()
     lines: tuple[ReportLine, ...] = ()
-    offered: Mapping[str, str] = {}  # by service: the last version that a report has offered
+    offered: Mapping[str, str] = {}  # by service: the versions of the last update that a report has offered
     repairs: Mapping[str, tuple[Micros, ...]] = {}  # by service: the times of its latest repairs
     advised: Mapping[str, str] = {}  # by open incident: the command in its last message
 

@@ -164,9 +164,10 @@ def _offer(target: QuietTarget, service: str) -> bool:
     if update is None or update.state not in OFFERED:
         return True
     change = target.records.offer(update)
-    if target.agenda.offered.get(service) != change.after:
+    offer = f"{change.before} {update.version_label or change.after}"  # the same for a rebuild of that version
+    if target.agenda.offered.get(service) != offer:
         line = messages.offer_line(update, change, target.now)
-        target.agenda = target.agenda.with_line(line).with_offer(service, change.after)
+        target.agenda = target.agenda.with_line(line).with_offer(service, offer)
     return True
 
 
