@@ -13,7 +13,8 @@ services:
       FLEET_NOTIFY_QUIET: "true"   # one message for each story, and one report for good updates
       FLEET_WRITE_TAGS: "false"    # true: write new version tags into your files; remove :ro and add CHOWN below
       FLEET_PUBLIC_URL: ""         # https://THIS-HOST:8800, for the links in messages
-      FLEET_HOST: fleetwarden      # this host in messages; do not change it after the first start
+      FLEET_HOST: fleetwarden      # this host's name, unique among your hosts; do not change it after the first start
+      FLEET_STORE_URL: ""          # for several hosts: docs/how-to/several-hosts.md
       FLEET_HTTP_HOST: 0.0.0.0
       FLEET_HTTP_TLS_SELF_SIGNED: "true"
       DOCKER_CONFIG: /logins

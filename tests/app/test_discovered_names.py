@@ -23,7 +23,7 @@ class Site:
 
     def __init__(self, folder, stack):
         self.folder, self.stack, self.clock = folder, stack, FakeClock()
-        self.engines, self.environment, self.origins = {}, {}, {}
+        self.engines, self.environment, self.origins, self.machines = {}, {}, {}, {}
         self.declare(SELECTOR)
 
     def declare(self, selectors, rest=""):
@@ -34,7 +34,8 @@ class Site:
         if (found := self.engines.get((host, selector))) is None:
             raise Retryable("cannot reach Docker")
         services = tuple({"name": name, "docker": {"container": container}} for name, container in found.items())
-        return Discovered("docker", Discovery(services=services, origin=self.origins.get(host, host)), {})
+        origin, machine = self.origins.get(host, host), self.machines.get(host, host)
+        return Discovered("docker", Discovery(services=services, origin=origin, machine=machine), {})
 
     def start(self, host="h1", **parts):
         (self.folder / host).mkdir(exist_ok=True)
@@ -121,7 +122,7 @@ def test_editing_a_selector_keeps_names_and_editing_its_prefix_renames(site):
 
 @pytest.mark.needs("postgresql")
 def test_planes_on_one_engine_agree_on_names_and_add_no_twins(shared):
-    shared.origins = {"h1": "engine", "h2": "engine"}
+    shared.origins = shared.machines = {"h1": "engine", "h2": "engine"}
     shared.engines["h1", "a"] = {"ledger": "one"}
     first = shared.start("h1")
     shared.engines["h1", "a"] = shared.engines["h2", "a"] = {"ledger.one": "one", "ledger.two": "two"}

@@ -36,7 +36,7 @@ from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
-from fleetwarden.app.cluster import cluster_peers_of, require_shardable
+from fleetwarden.app.cluster import cluster_peers_of, require_own_name, require_shardable
 from fleetwarden.app.config.check import sends_to_pager
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
@@ -168,9 +168,7 @@ class Plane:
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
         if configuration is None:
-            self.configuration = SelectedConfiguration(
-                self.configuration, self.clock, settings.client_variables, self.store, settings.fleet_host
-            )
+            self._add_selected_workloads(owns_store=store is None)
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
@@ -210,6 +208,20 @@ class Plane:
             if owns_store:
                 self.store.close()
             raise
+
+    def _add_selected_workloads(self, *, owns_store: bool) -> None:
+        """Add the workloads that the selectors match, unless this plane has another machine's host name."""
+        settings = self.settings
+        try:
+            if self.configuration.current().fleet.selectors:
+                require_own_name(settings, self.store, self.ids.new())
+        except Misconfigured:
+            if owns_store:
+                self.store.close()
+            raise
+        self.configuration = SelectedConfiguration(
+            self.configuration, self.clock, settings.client_variables, self.store, settings.fleet_host
+        )
 
     def _join_cluster(self) -> None:
         self.neighbours = cluster_peers_of(
@@ -594,6 +606,8 @@ class Plane:
     def _facts(self) -> PlaneFacts:
         host = "" if self.neighbours is None else self.neighbours.host
         warnings = (*self._plugin_warnings, *self._substrates.fallbacks, *variable_warnings(self.settings, os.environ))
+        if self.settings.fleet_update_first and not host:
+            warnings += ("FLEET_UPDATE_FIRST has no effect, since only a PostgreSQL store has several hosts",)
         return plane_facts(
             self.settings, self.store.health().dialect, acting=self.acting, fallbacks=warnings, host=host
         )
@@ -618,6 +632,7 @@ class Plane:
             ),
             scaling=self.autoscaling.views,
             shards=self.shards,
+            profile=(lambda _: None) if shared is None else shared.profile,
             stale=self.remedies.monitoring.stale,
         )
         self.diagnosis = Diagnosis(

@@ -9,9 +9,12 @@ import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.autoscaler.trigger import NEWS
-from fleetwarden.controllers.cluster import shard_placement, shards
+from fleetwarden.controllers.cluster import agreement, shard_placement, shards
+from fleetwarden.controllers.cluster.agreement import HostAgreement
 from fleetwarden.controllers.cluster.placement import PlacedConfiguration
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
 from fleetwarden.controllers.cluster.publisher import Publisher
@@ -22,19 +25,22 @@ from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
 from fleetwarden.controllers.runtime.heartbeat import Heartbeat
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state.hosts import profile_of, profiles_of_present
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.hosts import HostProfile, difference
 from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.ports.configuration import ConfigurationSource
-from fleetwarden.ports.planes import Bell
-from fleetwarden.ports.stores import Store
+from fleetwarden.ports.planes import Bell, Host
+from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.factory import limit_stalls, open_wakeup_channel, sqlite_path
 
-__all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id", "require_shardable"]
+__all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id", "require_own_name", "require_shardable"]
 
 FOLDER_FILE = "host.id"
 LOOK_EVERY_S = 10.0  # maximum interval between host observations
+COMPARE_EVERY_S = 30.0
 SHARDED_LEASE_SHARE = 0.8  # of FLEET_LEASE_TTL_S; the rest is left for reassigning a lost plane's shards
 SHARD_POLLS_PER_TTL = 20
 
@@ -74,6 +80,7 @@ class ClusterPeers:
         self._store = store
         self._wakes = wakes
         self._holder = holder
+        self._profiles: dict[str, tuple[float, HostProfile | None]] = {}
         self._bell: Bell | None = None if by_hand else open_wakeup_channel(settings.store_address, clock, plane=holder)
 
     def register(self, fresh_id: str) -> None:
@@ -83,13 +90,7 @@ class ClusterPeers:
         """
         own_folder = folder_id(self._settings.fleet_data_dir, fresh_id)
         known = self._store.transact("host", lambda tx: tx.hosts.register(self.host, own_folder, self._holder))
-        if known.folder != own_folder:
-            raise Misconfigured(
-                f"host {self.host} is managed from a different data folder than {self._settings.fleet_data_dir}: two "
-                "planes with separate folders would start everything twice",
-                hint="give this plane that folder (FLEET_DATA_DIR), or another host name (FLEET_HOST); if that folder "
-                "is lost, rename the host and move its services with `host:` in fleet.yml",
-            )
+        _require_own(known, own_folder, self._settings)
 
     def publisher(
         self, observations: ObservationCollector, looked: Callable[[Sequence[Service], Observation], None]
@@ -105,16 +106,20 @@ class ClusterPeers:
             holder=self._holder,
             monotonic=self._clock.monotonic,
             fleet_every_s=0.0 if self.shards is None else self.interval_s / 2,  # its reconciler observes too
+            url=self._settings.fleet_public_url or "",
+            update_first=self._settings.fleet_update_first,
         )
 
     def subscriptions(self) -> list[Subscription]:
-        """Return the passes that keep and place shards, if there are any."""
-        member = self.shards
+        """Return the pass that compares the hosts, and those that keep and place shards if there are any."""
+        member, compare = self.shards, HostAgreement(self._store).run
+        comparing = Subscription(name=agreement.CADENCE, interval_s=COMPARE_EVERY_S, run=compare, vital=False)
         if member is None:
-            return []
+            return [comparing]
         placement = ShardPlacement(self._store, self._wakes, count=member.count, ttl_s=self.ttl_s)
         poll_s = self._settings.fleet_lease_ttl_s / SHARD_POLLS_PER_TTL
         return [
+            comparing,
             Subscription(name=shards.CADENCE, interval_s=poll_s, run=lambda _: member.run(), leased=False),
             Subscription(name=shard_placement.CADENCE, interval_s=poll_s, run=placement.run, vital=False),
         ]
@@ -131,8 +136,10 @@ class ClusterPeers:
             self._bell.close()
 
     def warnings(self) -> list[str]:
-        """Warn about hosts that have services but have not reported recently. Raises StoreUnavailable."""
-        now, hosts = self._store.read(lambda tx: (tx.now(), {row.host: row for row in tx.hosts.all()}))
+        """Warn about hosts that are silent, cannot observe, or differ in their settings. Raises StoreUnavailable."""
+        now, hosts, profiles = self._store.read(
+            lambda tx: (tx.now(), {row.host: row for row in tx.hosts.all()}, profiles_of_present(tx))
+        )
         services = self.configuration.current().last_good_fleet.services.values()
         used = {service.host for service in services if service.host is not None} - {"", self.host}
         warnings = []
@@ -145,7 +152,50 @@ class ClusterPeers:
                     f"host {host} has sent no heartbeat since {rfc3339(looked_at)}: its services are unobserved, so "
                     "no action is taken"
                 )
+            elif host in profiles and profiles[host].problem:
+                warnings.append(f"host {host} cannot observe its services: {profiles[host].problem}")
+        if differing := difference(profiles):
+            warnings.append(f"{differing}: {agreement.CONSEQUENCE}")
+        first = self._settings.fleet_update_first
+        if first and first not in hosts:
+            warnings.append(f"FLEET_UPDATE_FIRST names {first}, which is none of the hosts {', '.join(sorted(hosts))}")
         return warnings
+
+    def profile(self, host: str) -> HostProfile | None:
+        """Return what a host has last said about itself. Raises StoreUnavailable.
+
+        A host without a current heartbeat has no known problem. The result is reused for a second, since `status` asks
+        once for each service.
+        """
+        now = self._clock.monotonic()
+        if host not in self._profiles or not 0 <= now - self._profiles[host][0] < 1:
+            self._profiles[host] = now, self._store.read(lambda tx: self._read_profile(tx, host))
+        return self._profiles[host][1]
+
+    def _read_profile(self, tx: Tx, host: str) -> HostProfile | None:
+        profile, oldest = profile_of(tx, host), tx.now() - int(evidence_age_s(self._settings) * SECOND)
+        is_live = any(row.host == host and (row.looked_at or 0) >= oldest for row in tx.hosts.all())
+        return profile if profile is None or is_live else replace(profile, problem="")
+
+
+def require_own_name(settings: Settings, store: Store, fresh_id: str) -> None:
+    """Raise Misconfigured if this plane's host name is registered with another data folder.
+
+    Call this before the plane writes its host's workloads, which would replace those of the other machine.
+    """
+    for known in store.read(lambda tx: tx.hosts.all()):
+        if known.host == settings.fleet_host and store.health().dialect == "postgresql":
+            _require_own(known, folder_id(settings.fleet_data_dir, fresh_id), settings)
+
+
+def _require_own(known: Host, own_folder: str, settings: Settings) -> None:
+    if known.folder != own_folder:
+        raise Misconfigured(
+            f"host {known.host} is managed from a different data folder than {settings.fleet_data_dir}: two "
+            "planes with separate folders would start everything twice",
+            hint="on another machine, choose another host name (FLEET_HOST); on the same one, give this plane that "
+            "folder (FLEET_DATA_DIR); if that folder is lost, rename the host and move its services with `host:`",
+        )
 
 
 def cluster_peers_of(

@@ -9,13 +9,14 @@ from tests.acceptance.containers.test_from_labels import bare
 from tests.docker_rig import PROBE
 from tests.histories.guarantees.soak.link import serving
 from tests.ntfy import ntfy
-from tests.registries import login_file, real_registry
+from tests.registries import SERVES, login_file, real_registry
 from tests.webhook import Webhook
 
 __all__ = ["bare", "ntfy"]  # the fixtures
 
 pytestmark = [pytest.mark.deep, pytest.mark.needs("docker", "registry", "ntfy")]
 APPS = ("blog", "mail", "notes", "wiki")
+SHOP = "shop"  # it takes the bad release, since a fourth deploy within an hour would wait for the rate limit
 BACKUP_S = 70  # longer than an outage may last without a page
 MEND = "until docker exec mail rm /tmp/broken; do sleep 1; done"  # a repair may be restarting the container
 PATIENCE_S = 900
@@ -42,7 +43,7 @@ class Week:
                 "healthcheck": {"test": PROBE, "interval": "2s", "retries": 2, "start_period": "3s"},
             }
 
-        self.file.write_text(json.dumps({"name": "home", "services": {name: service(name) for name in APPS}}))
+        self.file.write_text(json.dumps({"name": "home", "services": {name: service(name) for name in (*APPS, SHOP)}}))
 
     def compose(self, *words):
         command = f"docker compose -f {self.file} {' '.join(words)}"
@@ -69,9 +70,12 @@ class Week:
         event()
         self.until(lambda: len(self.titles()) > known)
 
-    def poll(self, version, names=APPS, **image):
+    def publish(self, version, names, command=SERVES):
         for name in names:
-            self.registry.push(name, "latest", version, **image)
+            self.registry.push(name, "latest", version, f"{command} # {name}")  # equal images would update together
+
+    def poll(self, version, names=APPS, command=SERVES):
+        self.publish(version, names, command)
         assert self.world.run("updates", "check").code == 0
 
     def backup(self):
@@ -92,8 +96,7 @@ class Week:
 def test_a_week_sends_few_messages_and_only_the_outage_is_urgent(bare, rig, ntfy, tmp_path):
     with real_registry(tmp_path / "registry", rig.folder) as registry, serving(Webhook()) as webhook:
         week = Week(bare, rig, registry, ntfy, tmp_path)
-        for name in APPS:
-            registry.push(name, "latest", "1.0")
+        week.publish("1.0", (*APPS, SHOP))
         week.declare()
         week.compose("up", "--detach", "--wait")
         bare.env |= {"DOCKER_CONFIG": str(week.config), "FLEET_RECONCILER_INTERVAL": "10", "DEPLOY_WATCH_WINDOW": "90"}
@@ -114,7 +117,7 @@ def test_a_week_sends_few_messages_and_only_the_outage_is_urgent(bare, rig, ntfy
         week.message_after(lambda: rig.make_unhealthy("mail"))
         week.message_after(lambda: week.poll("1.2"))
         week.change_by_hand(blog="a", wiki="b")
-        week.message_after(lambda: week.poll("1.3", ["notes"], command="echo FATAL: cannot read its settings; exit 3"))
+        week.message_after(lambda: week.poll("1.3", [SHOP], command="echo FATAL: cannot read its settings; exit 3"))
         week.backup()
         week.message_after(lambda: week.poll("1.4"))
         week.change_by_hand(blog="c", wiki="b")
@@ -127,9 +130,10 @@ def test_a_week_sends_few_messages_and_only_the_outage_is_urgent(bare, rig, ntfy
     (tmp_path / "messages.txt").write_text(shown)
     assert [rig.version(name) for name in APPS] == ["1.4"] * len(APPS)
     assert len(phone) <= 8, shown
-    assert [each["title"].startswith("mail is down") for each in phone if each.get("priority", 3) > 3] == [True], shown
+    urgent = [each["title"] for each in phone if each.get("priority", 3) > 3]
+    assert [title.startswith("home-mail is down") for title in urgent] == [True], shown
     assert [each["priority"] for each in phone if each["title"] == "4 updated"] == [2, 2, 2], shown
-    [undone] = [each for each in phone if each["title"] == "notes is back up on 1.2, after 1.3 failed"]
+    [undone] = [each for each in phone if each["title"] == "home-shop is back up on 1.0, after 1.3 failed"]
     assert "FATAL: cannot read its settings" in undone["message"]
     hooks = [body for _, body in webhook.accepted]
     assert all(set(body) == FIELDS_OF_0_4 for body in hooks)

@@ -142,12 +142,13 @@ class SelectedConfiguration:
         discovered = self._discover(selector)
         found, substrate, entries = discovered.found, discovered.substrate, {}
         key = key_of(selector)
+        origin = found.origin if self._stored is None else self._stored.origin(found.origin, found.machine)
         known = {
             workload for each in self._results.catalog.listings if each.selector == key for workload in each.entries
         }
         for entry in found.services:
             name, block = str(entry["name"]), msgspec.json.decode(msgspec.json.encode(entry.get(substrate)))
-            workload = digest((substrate, found.origin, found.ids.get(name, block)))[-24:]
+            workload = digest((substrate, origin, found.ids.get(name, block)))[-24:]
             if name in found.dormant and workload not in known:
                 continue
             needs = {"depends_on": entry["depends_on"]} if "depends_on" in entry else {}
@@ -155,7 +156,7 @@ class SelectedConfiguration:
             entries[workload] |= {LABELS: dict(found.labels[name])} if found.labels.get(name) else {}
             if requests := msgspec.json.decode(msgspec.json.encode(found.requests.get(name))):
                 entries[workload][REQUESTS] = requests
-        return self._with_vanished(Listing(selector=key, origin=found.origin, host=self._host, entries=entries))
+        return self._with_vanished(Listing(selector=key, origin=origin, host=self._host, entries=entries))
 
     def _with_vanished(self, fresh: Listing) -> Listing:
         """Keep the workloads that their own end may have removed, and with them their incidents.

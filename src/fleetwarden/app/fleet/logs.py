@@ -26,6 +26,15 @@ class ReplicaLogs:
         self._capturing = capturing
         self._shared = shared
 
+    def elsewhere(self, caller: Caller, name: str) -> str:
+        """Return the address of the service's logs in the console of another host, or "" if there is none."""
+        require(caller, Role.VIEWER)
+        service = self._configuration.current().last_good_fleet.services.get(name)
+        if service is None or self._shared is None or self._shared.configuration.is_here(service):
+            return ""
+        profile = self._shared.profile(service.host or "")
+        return f"{profile.url.rstrip('/')}/services/{name}/logs" if profile is not None and profile.url else ""
+
     def of(self, caller: Caller, name: str, lines_max: int = LINES_MAX) -> Item:
         """Return `{service, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`.
 
@@ -36,10 +45,13 @@ class ReplicaLogs:
         if service is None:
             raise NotFound(f"no service {name!r} in the registry")
         if self._shared is not None and not self._shared.configuration.is_here(service):
+            there = self.elsewhere(caller, name)
             raise Refused(
                 f"{name} runs on host {service.host}, and its logs are only available there",
                 code="other_host",
-                hint="query the plane of that host",
+                hint=f"open {there}"
+                if there
+                else "query the plane of that host; its FLEET_PUBLIC_URL would give a link",
             )
         body = self._capturing.last_lines(service, lines_max)
         captured = [instance for instance in body.get("instances", ()) if isinstance(instance, dict)]

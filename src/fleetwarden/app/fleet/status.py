@@ -38,6 +38,7 @@ from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.errors import Misconfigured, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
+from fleetwarden.domain.hosts import HostProfile
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
@@ -160,6 +161,10 @@ class _Index:
         return sorted({service.group for service in self.services.values()} - {""})
 
     @cached_property
+    def hosts(self) -> Sequence[str]:
+        return sorted({service.host or "" for service in self.services.values()} - {""})
+
+    @cached_property
     def dependants(self) -> Mapping[str, Sequence[str]]:
         found: dict[str, list[str]] = {}
         for name, service in self.services.items():
@@ -186,10 +191,12 @@ class FleetViews:
         scaling: ScalingViews | None = None,
         shards: ShardMember | None = None,
         stale: Callable[[], str] = str,
+        profile: Callable[[str], HostProfile | None] = lambda _: None,
     ) -> None:
-        """`neighbours` supplies warnings about other hosts, and `scaling` the autoscaler status."""
+        """`neighbours` supplies warnings about other hosts, `profile` a host's profile, and `scaling` a status."""
         self._scaling = scaling or ScalingViews()
         self._neighbours = neighbours
+        self._profile = profile
         self._shards = shards
         self._stale = stale
         self._unmanaged = unmanaged
@@ -233,6 +240,12 @@ class FleetViews:
         """The names of the registry's groups, sorted."""
         require(caller, Role.VIEWER)
         return self._index().groups
+
+    def hosts(self, caller: Caller) -> Sequence[str]:
+        """The names of the hosts that have services, sorted. There are none to tell apart if all are on one host."""
+        require(caller, Role.VIEWER)
+        hosts = self._index().hosts
+        return hosts if len(hosts) > 1 else ()
 
     def group_of(self, name: str) -> str | None:
         """The service's group, "" if it has none, or None if the registry has no such service."""
@@ -350,8 +363,7 @@ class FleetViews:
             and observer_tick is not None
             and observer_tick.last_ended is not None
         ):
-            message = f"no plane of host {host} is sending heartbeats, so no action is taken"
-            return ReconcileStatus(code="host_silent", reason=message)
+            return ReconcileStatus(code="host_silent", reason=f"{self._why_unobserved(host)}, so no action is taken")
         if self.reconciles(service.name):
             return self._reconciler.standing(service.name)
         now = converge(service, seen)
@@ -359,6 +371,13 @@ class FleetViews:
             return ReconcileStatus(code=now.code, reason=now.reason)
         decider = "the leader" if self._shards is None else "the owner of its shard"
         return ReconcileStatus(code="leader_decides", reason=f"{now.reason}: {decider} decides", kind=now.kind)
+
+    def _why_unobserved(self, host: str) -> str:
+        """Return the error of another host's engine, or else say that the host is silent."""
+        profile = self._profile(host)
+        if profile is None or not profile.problem:
+            return f"no plane of host {host} is sending heartbeats"
+        return f"host {host} cannot observe it ({profile.problem})"
 
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
@@ -383,6 +402,7 @@ class FleetViews:
         search: str = "",
         state: str = "",
         group: str = "",
+        host: str = "",
         sort: str = "",
         offset: int = 0,
         limit: int = 50,
@@ -416,8 +436,8 @@ class FleetViews:
             texts = self._index(services).texts
             for word in words:
                 names = [name for name in names if word in texts[name]]
-        if group:
-            names = [name for name in names if services[name].group == group]
+        names = [name for name in names if group in ("", services[name].group)]
+        names = [name for name in names if host in ("", services[name].host)]
         if not sort and limit:
             waiting = {each.request.target for each in self._store.read(_pending)}
             urgent = {*by_state["down"], *by_state["degraded"], *waiting}

@@ -250,6 +250,12 @@ class LabelSettings(BaseModel):
         alias="FLEET_UPDATE_INTERVAL",
         description="With `up --from`: the time between polls of a registry.",
     )
+    fleet_update_first: str = Field(
+        default="",
+        alias="FLEET_UPDATE_FIRST",
+        description="With [several hosts](../how-to/several-hosts.md): the `FLEET_HOST` that takes a new image first, "
+        "if it runs that image.",
+    )
     fleet_update_only: str = Field(
         default="",
         alias="FLEET_UPDATE_ONLY",

@@ -45,6 +45,7 @@ class Updates(Component):
             parts.readiness,
             refusal=parts.refusal,
             acting=parts.acting if parts.settings.fleet_reconciler else frozenset(),
+            first_host=parts.settings.fleet_update_first,
         )
         self._cleanup = cleanup.ImageCleanup(
             parts.store, parts.configuration, parts.image_changes, parts.expired_images

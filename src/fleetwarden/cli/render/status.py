@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "why"]
 
-HEAD = ("SERVICE", "STATE", "READY", "VERSION", "SCALING", "LAST ACTION", "REASON")
+HEAD: tuple[str, ...] = ("SERVICE", "STATE", "READY", "VERSION", "SCALING", "LAST ACTION", "REASON")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")
 _ASKED = ("queued", "waiting")  # the needed action is pending approval
 
@@ -48,7 +48,13 @@ def show_status(screen: Screen, body: core.Status) -> None:
     if body.get("freeze_file"):
         screen.line(f"  frozen by the file {body['freeze_file']}, until it is removed", indent=4, tone="warn")
     services = body.get("services") or []
-    screen.table(HEAD, [_row(service, now) for service in services], tones=TONES)
+    head, rows = HEAD, [_row(service, now) for service in services]
+    if len({service.get("host") for service in services} - {None}) > 1:
+        head = (HEAD[0], "HOST", *HEAD[1:])
+        rows = [
+            [name, service.get("host") or "–", *rest] for service, (name, *rest) in zip(services, rows, strict=True)
+        ]
+    screen.table(head, rows, tones=TONES)
     if not services:
         screen.line("no services are loaded")
     for warning in _warnings(body):

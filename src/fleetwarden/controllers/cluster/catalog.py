@@ -11,8 +11,10 @@ from collections.abc import Sequence
 
 import msgspec
 
+from fleetwarden.controllers.state.hosts import claim_origin
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.fleet import Selector
+from fleetwarden.domain.hosts import Engine
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, updated
 from fleetwarden.ports.stores import Store, Tx
@@ -30,7 +32,17 @@ class StoredCatalog:
     def __init__(self, store: Store, host: str) -> None:
         self._store = store
         self._host = host
+        self._origins: dict[Engine, str] = {}
         self._cached: tuple[object, Catalog] = (None, Catalog())
+
+    def origin(self, reported: str, machine: str) -> str:
+        """Return the origin of a local source that is unique among the hosts. Raises StoreUnavailable."""
+        if not (self._host and reported and machine):
+            return reported
+        engine = Engine(reported=reported, mark=machine)
+        if engine not in self._origins:
+            self._origins[engine] = self._store.transact("discovery", lambda tx: claim_origin(tx, self._host, engine))
+        return self._origins[engine]
 
     def update(self, selectors: Sequence[Selector], fresh: Sequence[Listing]) -> Catalog:
         """Apply this plane's listings and return the catalog.  Writes only a change.  Raises StoreUnavailable."""

@@ -14,7 +14,13 @@ import structlog
 from fleetwarden.controllers.cluster.placement import PlacedConfiguration
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state.hosts import publish_profile
 from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.hosts import HostProfile
+from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.registry.catalog import key_of
+from fleetwarden.domain.sentences import clipped
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "Publisher", "published_elsewhere"]
@@ -22,6 +28,7 @@ __all__ = ["CADENCE", "Publisher", "published_elsewhere"]
 log = structlog.get_logger(__name__)
 CADENCE = "host_observer"
 LEADER = "fleet_reconciler"
+PROBLEM_MAX = 500
 
 
 def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[str, ObservedService]]:
@@ -41,6 +48,7 @@ class Publisher:
     """Observes the fleet and publishes this host's services. `looked` receives each observation, for health.
 
     Within `fleet_every_s` of observing the whole fleet, or with `host_only`, a pass observes only this host's services.
+    `url` and `update_first` are settings for the host's profile.
     """
 
     def __init__(
@@ -55,6 +63,8 @@ class Publisher:
         holder: str,
         monotonic: Callable[[], float] = float,
         fleet_every_s: float = 0.0,
+        url: str = "",
+        update_first: str = "",
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -66,6 +76,8 @@ class Publisher:
         self._monotonic = monotonic
         self._fleet_every_s = fleet_every_s
         self._fleet_at = -math.inf
+        self._url = url
+        self._update_first = update_first
 
     def run(self, *, host_only: bool = False) -> bool:
         """Observe and publish. Return whether anything but timestamps changed. Raises StoreUnavailable."""
@@ -91,11 +103,24 @@ class Publisher:
             log.info("a newer observation is already published", host=self._host)
         return bool(changed)
 
+    def _profile(self, observation: Observation) -> HostProfile:
+        configuration = self._configuration.current()
+        selectors = configuration.last_good_fleet.selectors
+        return HostProfile(
+            selectors=digest([(key_of(each), each.template.mode, each.settings) for each in selectors]),
+            policy=configuration.policy.digest,
+            update_first=self._update_first,
+            url=self._url,
+            problem=clipped(redact("; ".join(observation.failed.values())), PROBLEM_MAX),
+        )
+
     def _publish(self, tx: Tx, observation: Observation, own: Mapping[str, ObservedService]) -> bool | None:
         for name, observed in sorted(own.items()):  # consistent lock order between two planes on one host
             if observed.existing:
                 self._configuration.runs_here(tx, name)
         changed = tx.hosts.publish(self._host, self._holder, observation.at, own)
+        if changed is not None:
+            publish_profile(tx, self._host, self._profile(observation))
         if changed:
             tx.after_commit(self._wakes.waker(LEADER))
         return changed

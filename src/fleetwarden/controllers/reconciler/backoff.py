@@ -14,12 +14,13 @@ from fleetwarden.controllers.admission.callers import account_of_approval
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import DeferralCheck
 from fleetwarden.controllers.reconciler.failed_revisions import rollback_before
+from fleetwarden.controllers.state.hosts import profile_of
 from fleetwarden.controllers.state.watch_start import had_no_effect
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
-from fleetwarden.domain.lifecycles import OPEN_RECORDS
+from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.policy.budgets import RateUse
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.domain.reconciliation.backoff import (
@@ -169,9 +170,23 @@ class ProposalFilter:
                 and (rollback := rollback_before(tx, inputs, request, fleet[request.target], seen[request.target]))
             },
             rejected={approval.digest: approval for approval in refused if not account_of_approval(tx, approval)},
+            disputed=frozenset(each.key for each in requests if self._is_refused_by_host(tx, each)),
         )
 
+    def _is_refused_by_host(self, tx: Tx, request: ActionRequest) -> bool:
+        """Whether the service's host has another policy, and has dropped the last such action under that policy."""
+        host = request.identity.get("host")
+        profile = profile_of(tx, str(host)) if host else None
+        policy = self._configuration.current().policy.digest
+        if profile is None or profile.policy == policy:
+            return False
+        last = tx.outbox.list(Page(target=request.target, kind=request.kind, since=profile.since, limit=1))
+        return any(each.state is OutboxState.ABANDONED and each.policy_digest == policy for each in last)
+
     def _from_history(self, request: ActionRequest, known: _Known) -> Deferral | None:
+        if request.key in known.disputed:
+            reason = f"host {request.identity['host']} has another policy, which refuses it: give all hosts the same"
+            return Deferral.of(_block(request, Cause.FORBIDDEN, reason))
         block = self._rejected(request, known) or self._failing(request, known)
         rollback = known.rollbacks.get(request.key)
         if rollback is not None and rollback.first:
@@ -221,6 +236,7 @@ class _Known(Record):
     budgets: Mapping[str, RateUse]  # by the key of a repair whose last attempt was futile
     rejected: Mapping[str, ActionApproval]  # by the digest of the request
     rollbacks: Mapping[str, NeededRollback]  # by the key of a repair
+    disputed: frozenset[str]  # the keys of the requests that their host refuses
 
 
 def _is_outage_of_several(request: ActionRequest) -> bool:

@@ -19,6 +19,7 @@ from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.updates.first_host import FirstHost
 from fleetwarden.controllers.updates.notices import as_announced, notify_of_repository, notify_of_update
 from fleetwarden.controllers.updates.planner import UpdatePlanner
 from fleetwarden.controllers.updates.poller import RepositoryPoller
@@ -73,10 +74,12 @@ class UpdateController:
         *,
         refusal: Callable[[ActionRequest, Service], str | None],
         acting: frozenset[str],
+        first_host: str = "",
     ) -> None:
         self._ids, self._store, self._configuration, self._observations = ids, store, configuration, observations
         self._gate, self._deferrals, self._poller = gate, deferrals, poller
         self._readiness, self._refusal, self._acting = readiness, refusal, acting
+        self._first_host = first_host
         self._refused: dict[str, _Refusal] = {}  # by service
         self._idle = False  # nothing follows a registry, and nothing is stored
 
@@ -175,7 +178,11 @@ class UpdateController:
             }
             refused |= _beside_invalid(found, context.configuration.fleet)
             recent = {each.name: each for each in last if each and each.observed_at > tx.now() - OBSERVED_WITHIN}
-            planner = UpdatePlanner(context, self._deferrals, self._request, unready, refused, requested_at, recent)
+            observed = {name for name, each in found.items() if isinstance(each, Follower)}
+            first = FirstHost(tx, context.configuration.fleet, self._first_host, observed)
+            planner = UpdatePlanner(
+                context, self._deferrals, self._request, unready, refused, requested_at, recent, first
+            )
             return planner.plan(_followers(found), repositories, before)
 
         updates, requests = self._store.read(plan)

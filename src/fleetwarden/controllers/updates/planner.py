@@ -21,6 +21,7 @@ from fleetwarden.controllers.state import applications
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.state.update_choices import all_choices
 from fleetwarden.controllers.updates.candidate import RETRIED, Candidate
+from fleetwarden.controllers.updates.first_host import FirstHost
 from fleetwarden.controllers.updates.grouping import (
     application_for,
     grouped,
@@ -78,10 +79,12 @@ class UpdatePlanner:
         refused: Mapping[str, tuple[UpdateState, str]],
         requested_at: Micros,
         dependencies: Mapping[str, ObservedService],
+        first_host: FirstHost,
     ) -> None:
         self._context, self._tx, self._deferrals = context, context.tx, deferrals
         self._request_of, self._unready, self._refused = request_of, unready, refused
         self._requested_at, self._dependencies = requested_at, dependencies
+        self._first_host = first_host
         self._fleet = context.configuration.fleet
         self._quarantines = quarantined_digests(self._tx)
         self._choices = all_choices(self._tx)
@@ -310,6 +313,10 @@ class UpdatePlanner:
             first = {each.attempt.stage: each for each in reversed(others)}
             if Stage.PASSED in first:
                 continue
+            if reason := self._behind_first_host(member):
+                for each in members:
+                    each.set(UpdateState.WAITING, reason)
+                return True
             chosen = next((each for each in others if each.chosen), None)
             trial = chosen or first.get(Stage.IN_PROGRESS) or first.get(Stage.APPROVAL)
             objection = next(filter(None, map(first.get, (Stage.DECLINED, Stage.EXPIRED, *RETRIED))), None)
@@ -321,6 +328,13 @@ class UpdatePlanner:
             if trial or objection:
                 return True
         return False
+
+    def _behind_first_host(self, member: Candidate) -> str:
+        """Return why the member waits for the host that takes images first, or "". A needed fix does not wait."""
+        offered = self._by_digest[member.digest]
+        running = (each for each in offered if _is_running(each.follower) and not self._is_pinned(each.follower))
+        reason = self._first_host.wait(member, running)
+        return "" if reason and self._needs_fix(member) else reason
 
     def _has_failed_release(self, name: str) -> bool:
         """Whether the service's release has failed, or has halted and is still being undone."""
@@ -434,7 +448,8 @@ class UpdatePlanner:
     def _pin(self, follower: Follower) -> tuple[UpdateState, str] | None:
         """Return the state and reason of an update that a person's choice of image holds, or may hold. Else None."""
         if self._is_pinned(follower):
-            return UpdateState.HELD, "its image is pinned to a digest: remove that, or set follow on the service itself"
+            resume = f"to end the pin, remove it or run: fleetwarden updates deploy {follower.service.name}"
+            return UpdateState.HELD, f"its image is pinned to a digest, by you or by an earlier plane; {resume}"
         if follower.observed.reading_files:
             return UpdateState.WAITING, "its Compose files are being read"
         history = self._tx.releases.of(follower.service.name)

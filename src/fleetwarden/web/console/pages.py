@@ -132,7 +132,10 @@ def _download(text: str, name: str, media_type: str) -> Response:
 
 @_page("/", "fleet.html")
 def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    offset, filters = _number(query, "offset"), {name: query.get(name, "") for name in ("state", "group", "sort")}
+    offset, filters = (
+        _number(query, "offset"),
+        {name: query.get(name, "") for name in ("state", "group", "host", "sort")},
+    )
     status = plane.fleet.overview(caller, search=query.get("q", ""), offset=offset, limit=SERVICES_SHOWN, **filters)
     opened = plane.remedies.incidents.views.page(caller, Page(state="open"))["items"]
     opened.sort(
@@ -144,6 +147,7 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
         "offset": offset,
         "size": SERVICES_SHOWN,
         "groups": plane.fleet.groups(caller),
+        "hosts": plane.fleet.hosts(caller),
         "applications": plane.fleet.applications(caller),
         "incidents": [(incident, steps.of(incident)) for incident in opened[:INCIDENTS_SHOWN]],
         "more_incidents": len(opened) > INCIDENTS_SHOWN,
@@ -264,8 +268,10 @@ def _logs(plane: ServedPlane, caller: Caller, query: Mapping[str, str], lines_ma
 
 @_page("/services/{name}/logs", "logs.html")
 def logs(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
+    if elsewhere := plane.logs.elsewhere(caller, query["name"]):
+        return {"logs": {"service": query["name"]}, "elsewhere": elsewhere}
     found = _logs(plane, caller, query, LINES_SEARCHED if query.get("q") else LINES_SHOWN)
-    return {"logs": found, "shown": LINES_SHOWN, "searched": LINES_SEARCHED}
+    return {"logs": found, "elsewhere": "", "shown": LINES_SHOWN, "searched": LINES_SEARCHED}
 
 
 @_page("/services/{name}/logs/download")

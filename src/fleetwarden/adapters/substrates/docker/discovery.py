@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing
@@ -38,6 +39,7 @@ _TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
 SERVED: Micros = 60 * SECOND  # a longer run is taken for a server's
 _JUST_NOW = "second"  # in the status of a container that has exited within a minute
 _ALIVE = ("running", "restarting", "paused")
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 def discover(source: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
@@ -65,7 +67,8 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         behind = set() if opt_in is None else (_related(listed, chosen) & newest.keys()) - chosen
         chosen, dormant = chosen | behind, _dormant(engine, listed, unlabelled | behind)
         ended = _ended(engine, listed, patient=repeated)
-        origin = _origin(engine) if source == "docker" and endpoint.startswith((LOCAL, "unix:")) else ""
+        is_local = source == "docker" and endpoint.startswith((LOCAL, "unix:"))
+        origin, machine = _origin(engine) if is_local else ("", "")
     entries: dict[str, Json] = {}
     ids, names = {}, {}
     for spec in sorted(chosen, key=lambda spec: spec.selector):
@@ -91,6 +94,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         notes=tuple(sorted(notes)),
         ids=ids,
         origin=origin,
+        machine=machine,
         variables=pinned,
         labels={name: settings[spec] for spec, name in names.items() if settings.get(spec)},
         images={names[spec]: image for spec, image in _images(listed, services) if spec in names},
@@ -250,15 +254,19 @@ def _has_served(container: Container) -> bool:
     return endless or container.was_healthy or container.run_length >= SERVED
 
 
-def _origin(engine: Engine) -> str:
-    """Identify a local engine, or return "" if a socket proxy hides that.  Cloned machines share the engine's ID."""
+def _origin(engine: Engine) -> tuple[str, str]:
+    """Return the origin and the machine of a local engine, or two empty texts if a socket proxy hides them.
+
+    Cloned machines share the engine's host name, and may share its ID, but never the kernel's boot ID.
+    """
     try:
         info = engine.get("/info")
     except EngineError as error:
         if error.status not in (401, 403, 404):
             raise
-        return ""
-    return f"{info.get('Name')}:{info.get('DockerRootDir')}"
+        return "", ""
+    boot = _BOOT_ID.read_text(encoding="ascii").strip() if os.access(_BOOT_ID, os.R_OK) else ""
+    return f"{info.get('Name')}:{info.get('DockerRootDir')}", f"{info.get('ID')}:{boot}"
 
 
 def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -28,31 +28,36 @@ def status(
     ] = None,
     address: Annotated[bool, typer.Option("--address", help="Print only the plane's URL.")] = False,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh every 2 seconds, until Ctrl-C.")] = False,
+    host: Annotated[str, typer.Option("--host", metavar="HOST", help="Show only the services of this host.")] = "",
 ) -> None:
     """Show the state of the plane and its services."""
 
     def redraw() -> None:
         call.screen.clear()
-        _show(call, service, pid, address=address)
+        _show(call, service, pid, address=address, host=host)
 
     if watch:
         call.repeat(redraw, 2.0)
     else:
-        _show(call, service, pid, address=address)
+        _show(call, service, pid, address=address, host=host)
 
 
-def _show(call: Call, service: str | None, pid: int | None, *, address: bool) -> None:
+def _show(call: Call, service: str | None, pid: int | None, *, address: bool, host: str) -> None:
     from fleetwarden.cli.render import status as render_status
     from fleetwarden.cli.render.incidents import show_open
 
     if pid is not None and service is None:
         raise Misconfigured("--pid needs a service", hint=f"such as {call.command('status web --pid 0')}")
+    if host and service is not None:
+        raise Misconfigured("--host excludes a service", hint="leave one of them out")
     plane = call.plane()
     if address:
         call.screen.raw(plane.url)
         return
     if service is None:
         body = plane.get("/status")
+        if host:
+            body["services"] = _of_host(body["services"], host)
         if call.as_json:
             call.show_json(body)
         else:
@@ -73,6 +78,14 @@ def _show(call: Call, service: str | None, pid: int | None, *, address: bool) ->
         call.show_json(item)
     else:
         render_status.show_one(call.screen, item)
+
+
+def _of_host(services: list[dict[str, Any]], host: str) -> list[dict[str, Any]]:
+    own = [service for service in services if service.get("host") == host]
+    if not own:
+        known = ", ".join(sorted({service.get("host") or "" for service in services} - {""})) or "none"
+        raise NotFound(f"no service is on host {host!r}", hint=f"known hosts: {known}")
+    return own
 
 
 @connected

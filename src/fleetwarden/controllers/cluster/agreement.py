@@ -1,0 +1,53 @@
+"""Page once if the hosts of a fleet keep differing in their settings, and resolve the page when they agree."""
+
+from __future__ import annotations
+
+from fleetwarden.controllers.state.hosts import profiles_of_present
+from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.hosts import difference, is_lasting
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.ports.stores import Store, Tx
+
+__all__ = ["CADENCE", "CONSEQUENCE", "HostAgreement"]
+
+CADENCE = "host_agreement"
+CONSEQUENCE = "some services may not be repaired or updated until every host has the same settings"
+_PAGED = "hosts_differ"
+
+
+class HostAgreement:
+    """Runs on the leader."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    def run(self, fence: LeaseFence | None) -> int:
+        """Write the page or its resolve if one is due, and return the number of notices."""
+
+        def write(tx: Tx) -> int:
+            if fence is not None:
+                tx.leases.check(fence)
+            return _notify(tx) if _is_due(tx) else 0
+
+        return self._store.transact("host_agreement", write) if self._store.read(_is_due) else 0
+
+
+def _is_due(tx: Tx) -> bool:
+    profiles = profiles_of_present(tx)
+    if tx.facts.get(_PAGED):
+        return bool(profiles) and not difference(profiles)
+    return bool(difference(profiles)) and is_lasting(profiles, tx.now())
+
+
+def _notify(tx: Tx) -> int:
+    differing = difference(profiles_of_present(tx))
+    tx.facts.put(_PAGED, bool(differing))
+    kind = NoticeKind.CONFIGURATION
+    tx.journal.write(
+        topic="notice",
+        actor="configuration",
+        severity="critical" if differing else "info",
+        summary=f"The hosts disagree: {differing}, so {CONSEQUENCE}" if differing else "The hosts agree again",
+        detail={**kind.opens("hosts"), "command": "fleetwarden doctor"} if differing else kind.resolves("hosts"),
+    )
+    return 1
