@@ -1,10 +1,12 @@
 """Several hosts on one PostgreSQL, each with its own engine."""
 
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.auth.initial_token import first_admin_token
 from fleetwarden.app.config import selection
 from fleetwarden.controllers.updates.first_host import FirstHost
 from fleetwarden.domain.actions import Revision
@@ -30,7 +32,7 @@ class Fleet:
     def __init__(self, site):
         self.site, self.planes, self.fakes = site, {}, {}
         site.engines = {("h1", "a"): {"one": "one"}, ("h2", "a"): {"two": "two"}, ("h2", "b"): {"two": "two"}}
-        site.environment |= {"FLEET_RECONCILER": "1", "FLEET_LEASE_TTL_S": "600", "FLEET_ADMIN_TOKEN": TOKEN}
+        site.environment |= {"FLEET_RECONCILER": "1", "FLEET_LEASE_TTL_S": "600"}
         for host, name in (("h1", "one"), ("h2", "two")):
             self.fakes[host] = fake = FakeSubstrate(site.clock, "docker")
             fake.boot(name)
@@ -157,11 +159,21 @@ def test_the_console_filters_by_host_and_links_to_the_logs_of_another(fleet):
     with pytest.raises(Refused) as refusal:
         plane.logs.of(local_admin(), "two")
     assert link in refusal.value.hint
+    first_admin_token(plane.store, plane.settings, TOKEN)
     user = User(plane)
     user.shows(user.http.post("/login", data={"token": TOKEN}))
     assert f'href="{link}"' in user.http.get("/services/two/logs").text
     page = user.http.get("/?host=h2").text
     assert ['id="service-one"' in page, 'id="service-two"' in page, "All hosts" in page] == [False, True, True]
+
+
+def test_a_host_that_joins_gets_one_token_of_its_own_and_none_after_that_is_revoked(fleet):
+    plane = fleet.planes["h2"]
+    make = partial(first_admin_token, plane.store, plane.settings)
+    made = [make(f"{TOKEN}1", host="h1"), make(f"{TOKEN}2"), make(f"{TOKEN}3", host="h2")]
+    assert made == [f"{TOKEN}1", None, f"{TOKEN}3"]
+    plane.store.transact("revoke", lambda tx: tx.tokens.revoke("admin.h2"))
+    assert make(f"{TOKEN}4", host="h2") is None
 
 
 def _candidate(name, host, repository="localhost/shop"):

@@ -25,7 +25,8 @@ pytestmark = [pytest.mark.deep, pytest.mark.needs("docker", "registry", "deboots
 START_STORE, [URL], MOVE, *_ = code_blocks(ROOT / "docs/how-to/several-hosts.md")
 REGISTRY, PATIENCE_S = "127.0.0.1:5000", 500
 IMAGE = f"{REGISTRY}/shop:latest"
-QUIET_S = 90  # after a fault has ended, in which a further page would have arrived
+STORE_IMAGE = "localhost/postgres:stand-in"
+QUIET_S = 60  # after a fault has ended, in which a further page would have arrived
 ENTRYPOINT = """#!/bin/sh -e
 export PATH=$(echo /usr/lib/postgresql/*/bin):$PATH PGDATA=/var/lib/postgresql/data
 if [ "$(id -u)" = 0 ]; then
@@ -122,11 +123,10 @@ class Pair:
         (folder / "Dockerfile").write_text(
             f"FROM {base_images()['PYTHON']}\nCOPY docker-entrypoint.sh /usr/local/bin/\n"
         )
-        image = yaml.safe_load((ROOT / "deploy/postgres.yml").read_text())["services"]["postgres"]["image"]
-        first.shell(
-            f"docker build -t {image} stand-in",
-            f"docker save fleetwarden:dev | docker -H {self.second.rig.address} load",
-        )
+        store = first.checkout / "deploy/postgres.yml"
+        store.write_text(re.sub("image: .*", f"image: {STORE_IMAGE}", store.read_text()))
+        first.shell(f"docker build -t {STORE_IMAGE} stand-in")
+        first.shell(f"docker save fleetwarden:dev | docker -H {self.second.rig.address} load")
 
     def until(self, holds):
         deadline = time.monotonic() + PATIENCE_S

@@ -1,7 +1,7 @@
 """Bootstraps the first admin token, from the settings or by generating one.
 
 A configured token is always made valid; when its file changes, it replaces the previous one. A token is generated only
-if there is no valid admin token.
+if there is no valid admin token, or for a host that joins a fleet.
 """
 
 from __future__ import annotations
@@ -16,27 +16,32 @@ from fleetwarden.ports.stores import Store, Tx
 __all__ = ["first_admin_token", "watched"]
 
 
-def first_admin_token(store: Store, settings: Settings, secret: str) -> str | None:
+def first_admin_token(store: Store, settings: Settings, secret: str, *, host: str = "") -> str | None:
     """Create the first admin token, and return its secret if one was created now, else None.
 
-    A configured secret is always made valid.  Otherwise `secret` is used only if there is no valid admin token.
+    A configured secret is always made valid.  Otherwise `secret` is used only if there is no valid admin token, or
+    if `host` has never had a token of its own, so that the CLI works on each host.
     """
     configured = settings.fleet_admin_token
-    return _make(store, secret if configured is None else configured.get_secret_value(), given=configured is not None)
+    if configured is not None:
+        return _make(store, configured.get_secret_value(), given=True)
+    return _make(store, secret, given=False, host=host)
 
 
-def _make(store: Store, wanted: str, *, given: bool) -> str | None:
+def _make(store: Store, wanted: str, *, given: bool, host: str = "") -> str | None:
     """Create the token. If `given` by the settings, do so unconditionally and revoke its predecessor."""
-    name = FROM_SETTINGS if given else "admin"
 
     def run(tx: Tx) -> str | None:
         tx.lock_admission(exclusive=True)  # planes may start together
         known = tx.tokens.by_digest(secret_digest(wanted))
         if known is not None:
             return None
-        live = [token for token in tx.tokens.all() if token.revoked_at is None]
+        name, tokens = FROM_SETTINGS if given else "admin", tx.tokens.all()
+        live = [token for token in tokens if token.revoked_at is None]
         if not given and live_admins(live, tx.now()):
-            return None
+            name = f"admin.{host}"
+            if not host or any(token.name == name for token in tokens):
+                return None
         if any(token.name == name for token in live):
             tx.tokens.revoke(name)
         tx.tokens.add(name=name, secret_digest=secret_digest(wanted), roles=(Role.ADMIN.value,), person="admin")

@@ -290,7 +290,8 @@ def _token(call: Call, plane: Plane, settings: Settings) -> str:
     secret = kept or new_secret()
     if kept is None:
         keep_token(settings, secret)
-    made = first_admin_token(plane.store, settings, secret)
+    facts = plane.fleet.facts
+    made = first_admin_token(plane.store, settings, secret, host=facts.host if facts.generated else "")
     if made is not None:
         show = kept is None and sys.stdout.isatty()  # redirected output ends up in logs
         return f"token {made}  (saved in {where})" if show else f"token in {where}"
