@@ -8,7 +8,8 @@ services:
     environment:
       POSTGRES_USER: fleetwarden
       POSTGRES_DB: fleetwarden
-      POSTGRES_PASSWORD: ${STORE_PASSWORD:?set it in the file .env beside this one}
+      POSTGRES_PASSWORD_FILE: /run/secrets/store_password
+    secrets: [store_password]
     ports: ["5432:5432"]
     volumes:
       - data:/var/lib/postgresql/data
@@ -31,5 +32,8 @@ services:
       retries: 12
     restart: unless-stopped
     labels: {fleetwarden.protected: "true"}     # no plane restarts or updates its own store
+
+secrets:
+  store_password: {file: ./secrets/store_password}
 
 volumes: {data: {}, tls: {}}

@@ -30,11 +30,11 @@ QUIET_S = 60  # after a fault has ended, in which a further page would have arri
 ENTRYPOINT = """#!/bin/sh -e
 export PATH=$(echo /usr/lib/postgresql/*/bin):$PATH PGDATA=/var/lib/postgresql/data
 if [ "$(id -u)" = 0 ]; then
+  install -o postgres -m 600 "$POSTGRES_PASSWORD_FILE" /tmp/password
   chown postgres $PGDATA; chmod 700 $PGDATA
   exec setpriv --reuid postgres --regid postgres --init-groups "$0" "$@"
 fi
 if [ ! -s $PGDATA/PG_VERSION ]; then
-  echo "$POSTGRES_PASSWORD" >/tmp/password
   initdb -E UTF8 -U "$POSTGRES_USER" --pwfile /tmp/password
   echo "create database $POSTGRES_DB" | postgres --single postgres
   echo "listen_addresses = '*'" >>$PGDATA/postgresql.conf
@@ -181,7 +181,7 @@ def test_two_hosts_share_one_console_and_survive_the_loss_of_a_plane_a_link_and_
         [before_the_move] = pair.until(lambda: first.json("executions")["items"])
 
         first.shell(*START_STORE)
-        password = re.fullmatch(r"STORE_PASSWORD=(\w+)\n", (first.checkout / "deploy/.env").read_text())[1]
+        password = (first.checkout / "deploy/secrets/store_password").read_text().strip()
         url = URL.replace("PASSWORD", password).replace("STORE-HOST", "10.99.0.1")
         plain = f"docker exec fleetwarden-store psql '{url.partition('?')[0]}?sslmode=disable' -c '' 2>&1 || :"
         assert "no encryption" in first.shell(plain.replace("10.99.0.1", "127.0.0.1"))
