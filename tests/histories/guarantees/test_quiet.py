@@ -133,6 +133,11 @@ def test_an_outage_is_one_page_and_one_resolve():
         assert heard(world)[1:] == [("normal", "web is up again")]
 
 
+def test_a_service_that_is_only_unobserved_is_not_called_down():
+    with running(WEB) as world, during(world, "invalid_entry", "web"):
+        assert ("high", "web cannot be observed, and may be down. Action needed") in heard(world, 300)
+
+
 def test_a_change_of_a_person_that_works_is_silent():
     with running(Shape("web", released_by="hand"), replace(WEB, name="queue")) as world:
         release(world, "good")

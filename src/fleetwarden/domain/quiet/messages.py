@@ -14,7 +14,7 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Sour
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
 from fleetwarden.domain.incidents.evidence import cause_and_output
-from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason, Remedy
+from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, Reason, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.quiet.agenda import REPEATED_REPAIRS, ReportLine, Topic, local_time
@@ -140,11 +140,13 @@ def _impact(facts: IncidentFacts) -> str:
     incident, failed, failing = facts.incident, facts.failed, _failing(facts.incident)
     if not failing:
         return _recovery(incident)
-    if incident.kind is IncidentKind.UNOBSERVED:
+    unobserved = {name for name, fault in facts.faults.items() if fault.state is FaultState.UNOBSERVED}
+    if all(each.name in unobserved for each in failing):
         return f"{listed([each.name for each in failing], incident.failing)} cannot be observed, and may be down"
+    failing = [each for each in failing if each.name not in unobserved]
     down = [each.name for each in failing if not each.ready]
     if len(down) > 1:
-        unlisted = incident.failing - len(failing)
+        unlisted = incident.failing - len(_failing(incident))
         return f"{listed(down, len(down) + unlisted)} are down"
     if down:
         return f"{down[0]} is down"
@@ -300,9 +302,8 @@ def offer_line(update: Update, change: VersionChange, now: Micros) -> ReportLine
     """Return the line for a new image that the plane does not deploy by itself."""
     topic = Topic.HELD if update.state is UpdateState.HELD else Topic.AVAILABLE
     reason = f"is held: {update.reason}" if topic is Topic.HELD else "is available"
-    command = f" ({update.command})" if update.command and update.command not in reason else ""
-    if topic is Topic.AVAILABLE and update.command:
-        command = f" (fleetwarden updates deploy {update.service})"
+    deployable = topic is Topic.AVAILABLE and update.command
+    command = f" (fleetwarden updates deploy {update.service})" if deployable else ""
     title = f"{update.service}: {change.after} is available{', but held' if topic is Topic.HELD else ''}"
     text = f"{update.service} {change.text} {reason}{command}"
     return _line(topic, update.service, now, title, text, change.notes, image=update.available)

@@ -139,7 +139,8 @@ def _report(target: QuietTarget) -> None:
     offered = {each.service for each in updates.values() if each.state in OFFERED and each.choice is None}
     lines = [line for line in target.agenda.lines if not line.image or line.service in offered]
     if lines:
-        about_updates = any(line.topic in (Topic.UPDATED, Topic.AVAILABLE, Topic.HELD) for line in lines)
-        fields = Fields(kind=NoticeKind.UPDATE, link="/updates") if about_updates else Fields(kind=NoticeKind.ACTION)
+        fields = Fields(kind=NoticeKind.ACTION)
+        if any(line.topic in (Topic.UPDATED, Topic.AVAILABLE, Topic.HELD) for line in lines):
+            fields = Fields(kind=NoticeKind.UPDATE, link="/updates", command="fleetwarden updates")
         target.send(target.notice("", "info", fields), messages.report(lines), {})
     target.agenda = replace(target.agenda, lines=())
