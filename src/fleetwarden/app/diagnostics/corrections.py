@@ -93,12 +93,12 @@ def _may_hold_data(subject: Subject) -> bool:
 
 
 def _may_refuse_commands(subject: Subject) -> bool:
-    service = subject.service
-    return bool(service.follow and service.group) or any(  # the former may share a quarantine with another group
-        rule.target_glob.matches(service.name)
-        and rule.group in ("", service.group)
-        and rule.substrate in ("", service.substrate)
-        for rule in subject.configuration.policy.rules
+    service, policy = subject.service, subject.configuration.policy
+    if service.follow and service.group:  # it may share a quarantine with another group
+        return True
+    return any(
+        rule.group in ("", service.group) and rule.substrate in ("", service.substrate)
+        for rule in (*policy.index.for_target(service.name), *policy.callers.for_target(service.name))
         if rule.per_caller or rule.source == Source.RECONCILER or addresses_operators(rule)
     )
 

@@ -241,6 +241,11 @@ class RuleIndex:
             found.extend(bucket.every(request))
         return tuple(self.rules[rank] for rank in sorted(found))
 
+    def for_target(self, target: str) -> Iterator[Rule]:
+        """Yield the rules whose target pattern matches, whatever else they select, in no particular order."""
+        for bucket in filter(None, (self._exact.get(target), *self._patterns(target))):
+            yield from (rule for rule in bucket.rules() if rule.target_glob.matches(target))
+
     def _patterns(self, target: str) -> Iterator[_Bucket]:
         """Every bucket that can hold a pattern for `target`, each once."""
         size = len(target)
@@ -280,6 +285,10 @@ class _Bucket:
             if rule.matches(request):
                 return rank
         return below
+
+    def rules(self) -> Iterator[Rule]:
+        for entries in (*self._by_kind.values(), self._any_kind):
+            yield from (rule for _, rule in entries)
 
     def every(self, request: ActionRequest) -> Iterator[int]:
         for entries in (self._by_kind.get(request.kind, ()), self._any_kind):
