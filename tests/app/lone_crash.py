@@ -24,7 +24,7 @@ class CountingSubstrate(FakeSubstrate):
 class LoneCrash:
     """Services `s0`, `s1`, … in groups of ten. Each odd one depends on the one before, and the last has an override."""
 
-    def __init__(self, folder, size, **settings):
+    def __init__(self, folder, size, policy=POLICY, **settings):
         folder.mkdir()
         self.clock = FakeClock()
         self.substrate = CountingSubstrate(self.clock)
@@ -35,7 +35,7 @@ class LoneCrash:
             lines.append(f"  - {{name: s{number}, group: g{number // 10}{needs}}}\n")
         groups = "  g0: {min_healthy: 5}\n" + "".join(f"  g{number}: {{}}\n" for number in range(1, size // 10))
         (folder / "fleet.yml").write_text(f"version: 1\ngroups:\n{groups}services:\n" + "".join(lines))
-        (folder / "policy.yml").write_text(POLICY)
+        (folder / "policy.yml").write_text(policy)
         settings |= {"FLEET_RECONCILER": "1", "FLEET_RECONCILER_INTERVAL": "3600", "FLEET_DATA_DIR": str(folder)}
         parts = {"actuators": {"": self.substrate}, "observers": [self.substrate], "clock": self.clock}
         self.plane = Plane(load_settings(folder, settings), **parts)

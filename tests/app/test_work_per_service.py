@@ -1,9 +1,11 @@
 """The work for one service does not grow with the fleet."""
 
+import cProfile
 from contextlib import closing
 
 import pytest
 
+from fleetwarden.app.diagnostics.corrections import examine_corrections
 from tests.app.lone_crash import LoneCrash
 
 
@@ -26,3 +28,31 @@ def test_a_shared_store_adds_no_observation_of_the_fleet(tmp_path, postgresql):
         closing(LoneCrash(tmp_path / "alone", 100)) as alone,
     ):
         assert shared.repair("s0") == alone.repair("s0")
+
+
+def calls(function, *arguments):
+    """Count the function calls, which unlike time do not depend on the machine."""
+    profile = cProfile.Profile()
+    profile.runcall(function, *arguments)
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+def test_a_crash_makes_about_as_many_calls_in_a_large_fleet_as_in_a_small_one(tmp_path):
+    def cost(size):
+        with closing(LoneCrash(tmp_path / str(size), size)) as fleet:
+            fleet.crash("s0")
+            return calls(fleet.crash, "s2")
+
+    assert cost(1_000) < 1.1 * cost(100)
+
+
+def test_the_corrections_in_doctor_grow_linearly_with_a_rule_for_each_service(tmp_path):
+    def cost(size):
+        rules = "".join(f"  - {{target: s{number}, caller: ci, tier: auto}}\n" for number in range(size))
+        with closing(LoneCrash(tmp_path / str(size), size, policy=f"version: 1\nrules:\n{rules}")) as fleet:
+            configuration = fleet.plane.configuration.current()
+            assert len(configuration.policy.rules) == size
+            signals = fleet.plane.autoscaling.sources.document()
+            return calls(list, examine_corrections(configuration, signals, {}, None, lambda: False))
+
+    assert cost(400) < 4.2 * cost(100)

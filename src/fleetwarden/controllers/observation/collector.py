@@ -94,6 +94,7 @@ class ObservationCollector:
         self.allowances = StartAllowances(store)
         self._lock = Lock()
         self._last: dict[str, ObservedService] = {}
+        self._updated: set[str] = set()
 
     def look(self, services: Sequence[Service]) -> Observation:
         """Observe these services. If several observers report one, the freshest result wins.
@@ -145,6 +146,7 @@ class ObservationCollector:
                     self._last[service.name] = known
                 elif service.substrate in blind:  # `status` must not go on showing it as up
                     self._last.pop(service.name, None)
+                self._updated.add(service.name)
         return Observation(at, seen, failed, errors, from_alerts, slow)
 
     def _from_alerts(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
@@ -196,6 +198,12 @@ class ObservationCollector:
         """Return each service's cached observation, for display. It may be stale."""
         with self._lock:
             return dict(self._last)
+
+    def take_updated(self) -> set[str]:
+        """Return the services whose entry in `last` may have changed since the previous call. It has one caller."""
+        with self._lock:
+            updated, self._updated = self._updated, set()
+        return updated
 
     def last_of(self, name: str) -> ObservedService | None:
         """One entry of `last`, without copying the rest."""

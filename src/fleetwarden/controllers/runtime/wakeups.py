@@ -39,7 +39,7 @@ class Wakeups:
         self._ring, self._along, self._hears = ring, along, frozenset(hears)
 
     def event(self, name: str) -> Event:
-        return self._events.setdefault(name, Event())
+        return self._events.get(name) or self._events.setdefault(name, Event())
 
     def wake(self, name: str) -> None:
         """Wake a controller in this plane."""

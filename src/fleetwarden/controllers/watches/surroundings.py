@@ -29,38 +29,61 @@ STEADY: Micros = 60 * SECOND  # a failure this shortly before a release shows th
 OBSERVED_WITHIN: Micros = 120 * SECOND
 
 
+class _History:
+    """When one URL or dependant began and ceased to work."""
+
+    def __init__(self) -> None:
+        self.changes = deque[tuple[Micros, bool]](maxlen=CHANGES_MAX)  # with whether it has worked since, oldest first
+        self.observed_at: Micros = 0
+
+    def note(self, now: Micros, observed_at: Micros, *, works: bool) -> None:
+        self.observed_at = observed_at
+        if not self.changes or self.changes[-1][1] != works:
+            self.changes.append((now, works))
+
+
 class Surroundings:
     """Judges releases by their `watch.http` and their dependants, where those worked before."""
 
     def __init__(self, observations: ObservationCollector, request: Request) -> None:
         self._observations, self._request = observations, request
-        # By URL or dependant: the time of each change and whether it has worked since, oldest first.
-        self._changes: dict[str, deque[tuple[Micros, bool]]] = {}
+        self._urls: dict[str, _History] = {}
+        self._dependants: dict[str, _History] = {}
+        self._fleet: Fleet | None = None  # as of the latest sample, like the next two
+        self._dependant_names: set[str] = set()
+        self._sampled_at: Micros = 0
 
     def sample(self, fleet: Fleet, now: Micros) -> None:
         """Note which URLs and dependants work now."""
         responses = self._request({url for name in fleet.index.watched if (url := _url(fleet.services[name]))})
-        works = {url: bool(response.ok) for url, response in responses.items()}
-        for name in {name for names in fleet.index.dependants.values() for name in names}:
+        self._urls = {url: self._urls.get(url) or _History() for url in responses}
+        for url, response in responses.items():
+            self._urls[url].note(now, now, works=bool(response.ok))
+        for name in self._updated_dependants(fleet):
             seen = self._observations.last_of(name)
-            if seen is not None and now - seen.observed_at <= OBSERVED_WITHIN:
-                works[name] = judge(None, seen) is Availability.SERVING
-        self._changes = {key: self._changes.get(key) or deque(maxlen=CHANGES_MAX) for key in works}
-        for key, changes in self._changes.items():
-            if not changes or changes[-1][1] != works[key]:
-                changes.append((now, works[key]))
+            if seen is None or now - seen.observed_at > OBSERVED_WITHIN:
+                self._dependants.pop(name, None)
+                continue
+            history = self._dependants[name] = self._history_of(name) or _History()
+            history.note(now, seen.observed_at, works=judge(None, seen) is Availability.SERVING)
+        self._sampled_at = now
 
-    def _worked(self, key: str, at: Micros) -> bool:
-        """Whether the URL or dependant `key` was working steadily at the time `at`.
+    def _updated_dependants(self, fleet: Fleet) -> set[str]:
+        """Return the dependants that were observed since the previous sample, or all if the registry has changed."""
+        updated = self._observations.take_updated()
+        if fleet is self._fleet:
+            return updated & self._dependant_names
+        names = {name for names in fleet.index.dependants.values() for name in names}
+        self._fleet, self._dependant_names = fleet, names
+        self._dependants = {name: history for name, history in self._dependants.items() if name in names}
+        return names
 
-        It must have worked for the duration `STEADY` by then, or ever since it was first sampled.
-        """
-        changes = [(changed_at, works) for changed_at, works in self._changes.get(key, ()) if changed_at <= at]
-        if not changes:
-            return False
-        changed_at, works = changes[-1]
-        never_changed = len(changes) == 1
-        return works and (never_changed or at - changed_at >= STEADY)
+    def _history_of(self, dependant: str) -> _History | None:
+        """Return the dependant's history, unless its observation was too old at the latest sample."""
+        history = self._dependants.get(dependant)
+        if history is None or self._sampled_at - history.observed_at > OBSERVED_WITHIN:
+            return None
+        return history
 
     def responses(self, watches: Sequence[DeployWatch], fleet: Fleet) -> Mapping[str, Response]:
         """Request the URLs of these watches, and return the responses by URL."""
@@ -79,8 +102,8 @@ class Surroundings:
         if not watch.changes_version:
             return _with_findings_of_failed_release(tx, watch)
         before = Streak(worked_at=_release_began_at(tx, watch))
-        healthy = {name: before for name in dependants if self._worked(name, before.worked_at)}
-        http = before if self._worked(url, before.worked_at) else None
+        healthy = {name: before for name in dependants if _worked(self._history_of(name), before.worked_at)}
+        http = before if _worked(self._urls.get(url), before.worked_at) else None
         return replace(watch, findings=replace(findings, http=http, dependants=healthy))
 
     def judged(
@@ -122,6 +145,21 @@ class Surroundings:
         # blame the repair.
         status = WatchStatus.FAILED if watch.changes_version or watch.kind == RECOVERY else WatchStatus.UNOBSERVED
         return watch, WatchVerdict(status=status, reason=reason[:DETAIL_MAX], cause=causes[reason])
+
+
+def _worked(history: _History | None, at: Micros) -> bool:
+    """Whether a URL or dependant was working steadily at the time `at`.
+
+    It must have worked for the duration `STEADY` by then, or ever since it was first sampled.
+    """
+    if history is None:
+        return False
+    changes = [(changed_at, works) for changed_at, works in history.changes if changed_at <= at]
+    if not changes:
+        return False
+    changed_at, works = changes[-1]
+    never_changed = len(changes) == 1
+    return works and (never_changed or at - changed_at >= STEADY)
 
 
 def _with_findings_of_failed_release(tx: Tx, watch: DeployWatch) -> DeployWatch:
