@@ -85,6 +85,41 @@ def test_a_service_that_is_observed_alone_gets_a_new_list(passes, rig, monkeypat
     assert passes.app().missing
 
 
+def fail(passes, rig):
+    """Make `app` unhealthy, and wait for its event."""
+    passes.settle()
+    rig.docker("exec", "app", "touch", "/fail")
+    eventually(lambda: "app" in passes.woken)
+    passes.proxy.requests.clear()
+
+
+def test_a_failed_container_is_observed_without_the_whole_list_but_an_action_gets_it(passes, rig, proxy):
+    fail(passes, rig)
+    assert passes.observer.observe(passes.services[:1], passes.clock.now())["app"].status is ServiceStatus.DOWN
+    assert ("GET", WHOLE_LIST) not in proxy.requests
+    assert [each.name for each in passes.endpoint.listed] == ["other", "app"]
+    passes.endpoint.replicas_of(passes.services[0].spec)
+    assert ("GET", WHOLE_LIST) in proxy.requests
+
+
+@pytest.mark.parametrize(
+    ("command", "states"),
+    [
+        (("pause", "app"), {"app": "paused", "other": "running"}),
+        (("kill", "other"), {"app": "running", "other": "exited"}),
+        (("rm", "--force", "app"), {"other": "running"}),
+        (("rename", "app", "moved"), {"moved": "running", "other": "running"}),
+        (("run", "--detach", "--name=new", IMAGE), {"app": "running", "other": "running", "new": "running"}),
+    ],
+)
+def test_the_observation_for_a_repair_sees_a_change_without_its_event(passes, rig, monkeypatch, command, states):
+    fail(passes, rig)
+    monkeypatch.setattr(events.EventWatcher, "_handle", lambda *_: None)
+    rig.docker(*command)
+    passes.observer.observe(passes.services[:1], passes.clock.now())
+    assert {each.name: each.state for each in passes.endpoint.listed} == states
+
+
 def test_rollback_tags_are_checked_hourly_and_after_a_removal(passes, rig):
     def tags():
         return set(rig.docker("images", "--format={{.Tag}}", REPOSITORY).split())

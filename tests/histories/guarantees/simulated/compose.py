@@ -162,7 +162,7 @@ class Container:
         return {"Networks": own | self.missing_networks, "Ports": bound or {}}
 
     def matches(self, filters):
-        own = {"status": self.state, "health": self.health.status if self.health else "none"}
+        own = {"id": self.id, "status": self.state, "health": self.health.status if self.health else "none"}
         return all(value in filters[key] for key, value in own.items() if key in filters)
 
     def listed(self):
@@ -605,7 +605,8 @@ class Compose(Engine):
         if name:
             return self._named(name).inspected()
         filters = json.loads(query.get("filters", "{}"))
-        return [each.listed() for each in self.containers if each.matches(filters)]
+        listed = [each.listed() for each in self.containers if each.matches(filters)]
+        return listed[-int(query["limit"]) :] if "limit" in query else listed
 
     def get_containers_logs(self, name, *_):
         process = self._named(name).process

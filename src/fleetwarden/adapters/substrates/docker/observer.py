@@ -172,7 +172,7 @@ class DockerFleetObserver:
         names = {spec_of(service).selector: service.name for service in services}
         endpoint.events.watch(names)
         endpoint.checks.declare(services)
-        found = endpoint.replicas(names, probe_at=at)
+        found = endpoint.replicas(names, probe_at=at, observing=True)
         endpoint.ports.probe(services, found, endpoint.listed)
         watched = self._watch_folders(endpoint, services, found)
         images_left_s = IMAGES_S

@@ -85,15 +85,14 @@ class Endpoint:
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
     def replicas(
-        self, selectors: Collection[str], *, probe_at: Micros | None = None
+        self, selectors: Collection[str], *, probe_at: Micros | None = None, observing: bool = False
     ) -> Mapping[str, Sequence[Replica]]:
         """The replicas of each selector, in the order of their numbers. With `probe_at`, declared checks run first.
 
-        An action reads its workload alone, and so never relies on an earlier list.
+        An action reads its workload alone and is not `observing`, so it always gets the whole list.
         """
         acting, remembered = self._in_action(), self.state.container_ids()
-        idle = len(selectors) > 1 and self.events.quiet and not acting
-        self.listed = listed = self.inventory.confirmed_list() if idle else self.inventory.list()
+        self.listed = listed = self._list(selectors, acting, observing=observing)
         self._jobs = jobs_among(listed)
         self._forget(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
@@ -113,6 +112,15 @@ class Endpoint:
         found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
         self.last.update(found)
         return found
+
+    def _list(self, selectors: Collection[str], acting: set[str], *, observing: bool) -> Sequence[Listed]:
+        """Return the engine's containers, by the cheapest read that is fresh enough for these workloads."""
+        if observing and acting.isdisjoint(selectors) and all(map(self.last.get, selectors)):
+            own = [replica.container.id for selector in selectors for replica in self.last[selector]]
+            if (listed := self.inventory.list_for_repair(own)) is not None:
+                return listed
+        idle = len(selectors) > 1 and self.events.quiet and not acting
+        return self.inventory.confirmed_list() if idle else self.inventory.list()
 
     def _forget(self, absent: Collection[str]) -> None:
         """The exit of a container that the engine has removed may still be on its way."""

@@ -2,11 +2,14 @@
 
 An inspection is reused only while the event stream is connected, no event has named the container, and its list entry
 is the same. A whole list is reused only until the next event, and while the engine confirms every state in it.
+For a repair, the last list is brought up to date from the entries of a few containers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+import json
+import re
+from collections.abc import Callable, Collection, Iterable, Sequence
 from time import monotonic
 
 import msgspec
@@ -15,10 +18,13 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, Engine, Json
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.last_list import LastList
 
 __all__ = ["Inventory", "Listed", "jobs_among"]
 
 EXITED_S = 30  # an exited container is inspected again, in case somebody has failed to start it
+REREAD_MAX = 32  # entries; a repair that needs more reads the whole list
+_FULL_ID = re.compile("[0-9a-f]{64}")
 _NOT_RUNNING = '{"status": ["created", "restarting", "removing", "paused", "exited", "dead"]}'
 _NOT_HEALTHY = '{"status": ["running"], "health": ["starting", "unhealthy"]}'
 
@@ -64,6 +70,10 @@ class Listed(msgspec.Struct, rename="pascal"):
     def condition(self) -> str:
         """Its health or its exit code, or ""."""
         return self.status.partition("(")[2].partition(")")[0]
+
+    @property
+    def serving(self) -> bool:
+        return self.state == "running" and self.condition in ("", "healthy")
 
     @property
     def linked_from(self) -> list[str]:
@@ -119,19 +129,52 @@ class Inventory:
         self._cache: dict[str, dict[str, tuple[object, Container]]] = {}
         self._omitted: dict[str, tuple[_HostConfig, bool]] = {}  # by id; they never change
         self._reusable: dict[object, tuple[float, Sequence[Listed]]] = {}  # by the states that confirm it
+        self._last = LastList[Listed]()
 
     def confirmed_list(self) -> Sequence[Listed]:
         """The previous list, if the same containers as then are stopped or not healthy. Otherwise a new one.
 
         With the containerd image store, each container that a list returns costs the engine milliseconds of CPU.
         """
-        reads = (self._engine.read("/containers/json", all=1, filters=each) for each in (_NOT_RUNNING, _NOT_HEALTHY))
-        states = frozenset((each.id, each.state, each.condition) for body in reads for each in _LIST.decode(body))
+        states = frozenset((each.id, each.state, each.condition) for each in self._not_serving())
         if (kept := self._reusable.get(states)) is not None and monotonic() < kept[0]:
             return kept[1]
         slot = self._reusable = {}
         slot[states] = monotonic() + STREAM_IDLE_S, self._list()
         return slot[states][1]
+
+    def list_for_repair(self, own: Collection[str]) -> Sequence[Listed] | None:
+        """Return the last list, brought up to date, if one of the containers with these ids is stopped or not healthy.
+
+        The engine is asked for these containers, those that events have named, all that are stopped or not healthy,
+        and the newest. So even without its event, a new container or a change of state is seen.
+        None means that the caller needs the whole list, as it does after a creation, a removal or a renaming.
+        """
+        entries, changed = self._last.get()
+        known = {entry.id: entry for entry in entries}
+        if not self._caching or self._engine.is_podman or not known.keys() >= set(own):
+            return None
+        if all(known[each].serving and each not in changed for each in own):
+            return None
+        asked = {*own, *filter(_FULL_ID.fullmatch, changed)}
+        if len(asked) > REREAD_MAX:
+            return None
+        fresh = {entry.id: entry for entry in self._read(filters=json.dumps({"id": sorted(asked)}))}
+        if all(fresh[each].serving for each in own if each in fresh):
+            return None
+        fresh |= {entry.id: entry for entry in (*self._not_serving(), *self._read(limit=1))}
+        expected = {entry.id for entry in entries if entry.id in asked or not entry.serving}
+        same_names = all(each in known and known[each].names == entry.names for each, entry in fresh.items())
+        if not same_names or not expected <= fresh.keys():
+            return None
+        self._reusable = {}  # no later read may return an older list
+        return [fresh.get(entry.id, entry) for entry in entries]
+
+    def _not_serving(self) -> Sequence[Listed]:
+        return [*self._read(filters=_NOT_RUNNING), *self._read(filters=_NOT_HEALTHY)]
+
+    def _read(self, **query: object) -> Sequence[Listed]:
+        return _LIST.decode(self._engine.read("/containers/json", all=1, **query))
 
     def list(self) -> Sequence[Listed]:
         """Newest first."""
@@ -141,12 +184,14 @@ class Inventory:
             self._reusable = {}  # no later read may return an older list
 
     def _list(self) -> Sequence[Listed]:
-        listed, inspected = _LIST.decode(self._engine.read("/containers/json", all=1)), {}
+        requested = self._last.begin()
+        listed, inspected = self._read(), {}
         for entry in (entry for entry in listed if entry.host_config is None):
             inspected[entry.id] = self._omitted.get(entry.id) or self._omitted_by_podman(entry.id)
             entry.host_config, checked = inspected[entry.id]
             entry.status += " (health check)" * (checked and entry.state == "running")
         self._omitted = inspected
+        self._last.keep(requested, listed)
         return listed[::-1] if self._engine.is_podman else listed
 
     def _omitted_by_podman(self, container_id: str) -> tuple[_HostConfig, bool]:
@@ -191,7 +236,9 @@ class Inventory:
 
     def invalidate(self, container_id: str) -> None:
         self._cache.pop(container_id, None)
+        self._last.changed(container_id)
         self._reusable = {}
 
     def reset(self, *, caching: bool) -> None:
+        self._last.clear()
         self._cache, self._reusable, self._caching = {}, {}, caching
