@@ -15,6 +15,7 @@ import time
 import psutil
 import pytest
 
+from fleetwarden.controllers.runtime import rest
 from tests.compatibility.releases import RELEASES, ROOT, checkout
 
 IDLE_S = 15.0  # a multiple of the reconciler's interval
@@ -111,7 +112,7 @@ def measure(configure, folder, size):
     with contextlib.closing(Supervised(configure, folder, size)) as fleet:
         fleet.wait_for_starts(size, 0.02)
         results = {"Start them all, s": time.monotonic() - began, "The same, CPU s": fleet.cpu_s()}
-        fleet.wait_until_quiet(WATCH_S + 1 if configure is fleetwarden else 2)
+        fleet.wait_until_quiet(WATCH_S + rest.AFTER_S if configure is fleetwarden else 2)
         before = fleet.cpu_s()
         time.sleep(IDLE_S)
         results["Idle, % of a core"] = 100 * (fleet.cpu_s() - before) / IDLE_S
@@ -146,7 +147,7 @@ def test_beside_the_last_release(figures, tmp_path, tmp_path_factory, size):
         ]
         for fleet in fleets:
             fleet.wait_for_starts(size, 0.02)
-            fleet.wait_until_quiet(WATCH_S + 1)
+            fleet.wait_until_quiet(WATCH_S + rest.AFTER_S)
         before = [fleet.cpu_s() for fleet in fleets]
         time.sleep(4 * IDLE_S)
         idle = [100 * (fleet.cpu_s() - was) / (4 * IDLE_S) for fleet, was in zip(fleets, before, strict=True)]

@@ -97,6 +97,7 @@ from fleetwarden.controllers.reconciler.intent_dispatch import IntentDispatcher
 from fleetwarden.controllers.reconciler.trigger import CADENCE as PUSH
 from fleetwarden.controllers.reconciler.trigger import ReconcileTrigger
 from fleetwarden.controllers.runtime.readiness import Readiness
+from fleetwarden.controllers.runtime.rest import Rest
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
@@ -112,6 +113,7 @@ from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
 from fleetwarden.store.factory import require_capabilities
+from fleetwarden.store.sqlite.engine import SqliteStore
 
 if TYPE_CHECKING:
     from fleetwarden.app.diagnostics.metrics import Metrics
@@ -163,12 +165,13 @@ class Plane:
         if store is not None:
             require_capabilities(store)  # a store opened here has already been tested
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
-        self._restore_configuration(owns_store=store is None)
+        self._owns_store = store is None
+        self._restore_configuration()
         self._mark = HighWaterMark(settings) if store is None else None
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
         if configuration is None:
-            self._add_selected_workloads(owns_store=store is None)
+            self._add_selected_workloads()
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
@@ -198,25 +201,25 @@ class Plane:
         self._build_views()
         self._build_operations()
 
-    def _restore_configuration(self, *, owns_store: bool) -> None:
+    def _restore_configuration(self) -> None:
         """Fall back to the last good configuration if the files are invalid."""
         if not isinstance(self.configuration, ConfigurationFolder):
             return
         try:
             restore_last_good(self.configuration, self.store, str(self.settings.fleet_registry_path.absolute()))
         except Misconfigured:
-            if owns_store:
+            if self._owns_store:
                 self.store.close()
             raise
 
-    def _add_selected_workloads(self, *, owns_store: bool) -> None:
+    def _add_selected_workloads(self) -> None:
         """Add the workloads that the selectors match, unless this plane has another machine's host name."""
         settings = self.settings
         try:
             if self.configuration.current().fleet.selectors:
                 require_own_name(settings, self.store, self.ids.new())
         except Misconfigured:
-            if owns_store:
+            if self._owns_store:
                 self.store.close()
             raise
         self.configuration = SelectedConfiguration(
@@ -387,6 +390,7 @@ class Plane:
             source.observed, source.unchanged_s = self.sightings.last, self._substrates.unchanged_s
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
+        self.rest = self._build_rest()
         self.loop: Loop = Loop(
             self.clock,
             self.ids,
@@ -397,7 +401,16 @@ class Plane:
             holder=self.holder,
             lease_ttl_s=settings.fleet_lease_ttl_s if shared is None else shared.ttl_s,
             heartbeat=None if shared is None else shared.heartbeat,
+            rest=self.rest,
         )
+
+    def _build_rest(self) -> Rest | None:
+        """Return None if another plane or program may write to the store, since this plane would not notice."""
+        if not self._owns_store or self._by_hand or not isinstance(self.store, SqliteStore):
+            return None
+        rest = Rest(self.clock, busy=self.remedies.incidents.has_suspects)
+        self.store.on_commit, self.sightings.on_change = rest.committed, rest.end
+        return rest
 
     def _build_worker(self) -> None:
         self.stopping = FleetShutdown(
@@ -474,16 +487,15 @@ class Plane:
             (*files, self.sso.providers.file),
         )
         monitor.resume()
+        polling = partial(Subscription, interval_s=1.0, rests=True)
         every = [
-            Subscription(
-                name=EXECUTOR, interval_s=1.0, run=self._execute, shard="0" if shared is None else shared.host
-            ),
-            Subscription(name="worker", interval_s=1.0, run=lambda _: self.worker.run(), leased=False),
+            polling(name=EXECUTOR, run=self._execute, shard="0" if shared is None else shared.host),
+            polling(name="worker", run=lambda _: self.worker.run(), leased=False),
             Subscription(name="configuration", interval_s=settings.fleet_config_poll_s, run=self._reread, leased=False),
             *(subscription for component in self.remedies.all for subscription in component.subscriptions()),
             Subscription(name=MONITOR, interval_s=5.0, run=lambda _: monitor.run(), leased=False, vital=False),
-            Subscription(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
-            Subscription(name=SEALER, interval_s=1.0, run=self._seal, vital=False),
+            polling(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
+            polling(name=SEALER, run=self._seal, vital=False),
             Subscription(name="supervision", interval_s=5.0, run=self._supervise, leased=False),
         ]
         if self.neighbours is not None:

@@ -58,7 +58,7 @@ class EventIntake(Component):
     def subscriptions(self) -> Sequence[Subscription]:
         poll = self.parts.settings.fleet_config_poll_s
         return [
-            Subscription(name=HEALING, interval_s=5.0, run=self.healing.run, vital=False),
+            Subscription(name=HEALING, interval_s=5.0, run=self.healing.run, vital=False, rests=True),
             Subscription(name=KEEPING, interval_s=60.0, run=self.keeping.run, vital=False),
             Subscription(
                 name="event_sources", interval_s=poll, run=lambda _: self.file.refresh(), leased=False, vital=False

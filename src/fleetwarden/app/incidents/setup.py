@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.incidents.operations import IncidentViews
@@ -39,9 +40,14 @@ class Incidents(Component):
         )
 
     def subscriptions(self) -> Sequence[Subscription]:
-        lead = Subscription(name=controller.CADENCE, interval_s=EVERY_S, run=self._lead, vital=False)
-        record = Subscription(name=recorder.CADENCE, interval_s=EVERY_S, run=self._record, leased=False, vital=False)
+        polling = partial(Subscription, interval_s=EVERY_S, vital=False, rests=True)
+        lead = polling(name=controller.CADENCE, run=self._lead)
+        record = polling(name=recorder.CADENCE, run=self._record, leased=False)
         return [record, lead] if self._reconciling else [lead]
+
+    def has_suspects(self) -> bool:
+        """Whether a service has a fault or may get one, so that a page may fall due at any moment."""
+        return self._recorder.has_suspects
 
     def _record(self, _: LeaseFence | None) -> int:
         if self._parts.reconciler.paused:  # a plane that is stopping no longer observes

@@ -61,8 +61,8 @@ class Notifications(Component):
 
     def subscriptions(self) -> Sequence[Subscription]:
         return [
-            Subscription(name=CADENCE, interval_s=EVERY_S, run=self._relay, vital=False),
-            Subscription(name=MESSAGES, interval_s=1.0, run=self._messages, vital=False),
+            Subscription(name=CADENCE, interval_s=EVERY_S, run=self._relay, vital=False, rests=True),
+            Subscription(name=MESSAGES, interval_s=1.0, run=self._messages, vital=False, rests=True),
         ]
 
     def warnings(self) -> Sequence[str]:

@@ -64,4 +64,4 @@ class Rollouts(Component):
             assert fence is not None
             return self.watches.run(fence)
 
-        return [Subscription(name=watcher.CADENCE, interval_s=STEP_S, run=run)]
+        return [Subscription(name=watcher.CADENCE, interval_s=STEP_S, run=run, rests=True)]

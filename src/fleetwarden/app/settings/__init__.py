@@ -283,7 +283,7 @@ class Settings(
         le=600,
         alias="FLEET_LEASE_TTL_S",
         description="Lease lifetime, and so the failover delay on PostgreSQL. An executor's lease lasts as long as "
-        "its calls may take.",
+        "its calls may take. On SQLite, where no plane takes over, a controller's lease lasts at least a minute.",
     )
 
     # --- controllers

@@ -77,6 +77,7 @@ class FaultRecorder:
         self._outputs = OutputReader(store, captures)
         self._acting = acting
         self._delays = delays
+        self.has_suspects = False  # whether the last pass found a service that has a fault, or may get one
         self._shortages: dict[str, Shortage] = {}
         self._warned: set[tuple[str, str]] = set()  # presumed jobs, by name and uid
         self._lost_data: dict[str, Micros] = {}  # by service: the start that was reported
@@ -92,6 +93,7 @@ class FaultRecorder:
         self._report_lost_data(seen)
         self._report_crashes(files, seen, known)
         names = {*known, *escalated, *maybe_overdue, *_suspects(statuses or {}, seen, files.fleet.services)}
+        self.has_suspects = bool(names or self._shortages)
         fence = self._lease() if names and not files.fleet.error else None
         if fence is None:  # there is nothing to assess, the registry is unusable, or another plane reconciles
             return 0

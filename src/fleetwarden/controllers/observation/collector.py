@@ -32,6 +32,10 @@ log = structlog.get_logger(__name__)
 SLOW_MIN_S = 10.0  # minimum threshold for a slow observer, however short the interval
 
 
+def _condition(observed: ObservedService | None) -> object:
+    return observed and (observed.status, observed.ready, observed.existing)
+
+
 def _rollouts(tx: Tx, services: Sequence[Service]) -> Sequence[OutboxRecord]:
     stepped = [service.name for service in services if service.capabilities.stepped]
     if len(stepped) == 1:
@@ -92,6 +96,7 @@ class ObservationCollector:
         self._slow_s = max(slow_s, SLOW_MIN_S)
         self.observers = tuple(observers)
         self.allowances = StartAllowances(store)
+        self.on_change: Callable[[], None] = lambda: None  # called after a service's condition has changed
         self._lock = Lock()
         self._last: dict[str, ObservedService] = {}
         self._updated: set[str] = set()
@@ -140,14 +145,24 @@ class ObservationCollector:
             [service for service in services if service.name not in seen and service.substrate not in served], at
         )
         blind = {name for observer in self.observers if observer.name in failed for name in observer.substrates}
+        observation = Observation(at, seen, failed, errors, from_alerts, slow)
+        if self._remember(services, observation, blind):
+            self.on_change()
+        return observation
+
+    def _remember(self, services: Sequence[Service], observation: Observation, blind: set[str]) -> bool:
+        """Keep each service's result for `last`, and return whether the condition of any has changed."""
+        changed = False
         with self._lock:
             for service in services:
-                if (known := seen.get(service.name) or from_alerts.get(service.name)) is not None:
+                before = self._last.get(service.name)
+                if (known := observation.of(service.name)) is not None:
                     self._last[service.name] = known
                 elif service.substrate in blind:  # `status` must not go on showing it as up
                     self._last.pop(service.name, None)
                 self._updated.add(service.name)
-        return Observation(at, seen, failed, errors, from_alerts, slow)
+                changed = changed or _condition(before) != _condition(self._last.get(service.name))
+        return changed
 
     def _from_alerts(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         """Derive state from alerts for services with no observer, not those whose observer failed.

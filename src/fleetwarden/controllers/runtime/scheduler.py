@@ -16,6 +16,7 @@ import structlog
 from fleetwarden.controllers.observation.collector import SLOW_MIN_S
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.heartbeat import Heartbeat, LeaseRequest
+from fleetwarden.controllers.runtime.rest import LEASE_S, Rest
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Fenced, FleetError, NotFound
@@ -35,7 +36,8 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
 
     If `leased`, it runs only under the lease (name, shard) and receives the fence. If `vital`, being overdue affects
     the plane's health; otherwise that is only reported. `assigned` returns the fence of leases that are assigned and
-    renewed elsewhere, and replaces the election.
+    renewed elsewhere, and replaces the election. If it `rests`, it reads only the store and the last observations, and
+    so may run less often while those do not change.
     """
 
     name: str
@@ -43,6 +45,7 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     run: Callable[[LeaseFence | None], object]
     leased: bool = True
     vital: bool = True
+    rests: bool = False
     shard: str = "0"
     assigned: Callable[[], LeaseFence | None] | None = None
 
@@ -83,6 +86,7 @@ class Loop:
         holder: str,
         lease_ttl_s: float,
         heartbeat: Heartbeat | None = None,
+        rest: Rest | None = None,
     ) -> None:
         """Set up the scheduler.
 
@@ -96,7 +100,8 @@ class Loop:
         self._health = supervision
         self._subscriptions = {subscription.name: subscription for subscription in subscriptions}
         self._holder = holder
-        self._ttl = lease_ttl_s
+        self._ttl = lease_ttl_s if rest is None else max(lease_ttl_s, LEASE_S)
+        self._rest = rest
         self._heartbeat = heartbeat
         self._stop = Event()
         self._lock = Lock()
@@ -155,7 +160,12 @@ class Loop:
             self.tick(subscription.name)
             if not self._stop.is_set():
                 jitter = 1.0 + JITTER * (2.0 * self._ids.fraction() - 1.0)
-                self._clock.wait(event, subscription.interval_s * jitter)
+                self._clock.wait(event, self._pause_s(subscription, event) * jitter)
+
+    def _pause_s(self, subscription: Subscription, wake: Event) -> float:
+        if self._rest is None or not subscription.rests:
+            return subscription.interval_s
+        return self._rest.pause_s(wake, subscription.interval_s)
 
     def tick(self, name: str) -> object:
         """Run one pass of a subscription. Raises NotFound.

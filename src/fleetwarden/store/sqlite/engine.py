@@ -75,6 +75,7 @@ class SqliteStore:
         self._clock = clock
         self._nesting = Nesting()
         self._slow = SlowTransactions()
+        self.on_commit: Callable[[str], None] = lambda _: None  # called with the name of each committed transaction
         self._closed = False
         self._broken = ""
         self._checkpoint_at = self._shrink_at = 0.0  # monotonic
@@ -117,6 +118,7 @@ class SqliteStore:
         if job.error is not None:
             raise job.error
         release_all(name, job.releases)
+        self.on_commit(name)
         return cast(T, job.value)
 
     def read(self, fn: Callable[[Tx], T]) -> T:

@@ -205,12 +205,13 @@ def _wait(call: Call, plane: Plane, ending: _Ending, serving: _Serving) -> None:
         if ending.reread.is_set():
             ending.reread.clear()
             plane.wakes.wake("configuration")
-        with suppress(FleetError):  # a store outage is logged and reported by the health checks
-            show_activity(call.screen, tails[0].items(), tails[1].items(), call.command)
-            if next(rounds) % DELIVERY_ROUNDS == 0:
-                known, failing = failing, plane.store.read(failing_targets)
-                for line in (each for each in failing if each not in known):
-                    call.progress(f"! {line}", tone="warn")
+        if plane.rest is None or not plane.rest.active:
+            with suppress(FleetError):  # a store outage is logged and reported by the health checks
+                show_activity(call.screen, tails[0].items(), tails[1].items(), call.command)
+                if next(rounds) % DELIVERY_ROUNDS == 0:
+                    known, failing = failing, plane.store.read(failing_targets)
+                    for line in (each for each in failing if each not in known):
+                        call.progress(f"! {line}", tone="warn")
         plane.clock.wait(ending.wanted, 1.0)
 
 
