@@ -5,6 +5,7 @@ FLEETWARDEN_TEST_SOURCE names another `src` folder to judge in the place of this
 
 import json
 import os
+import re
 import subprocess
 import sys
 from fnmatch import fnmatchcase
@@ -70,7 +71,8 @@ def test_released_configurations_behave_as_released(tmp_path, tmp_path_factory, 
         pytest.fail("\n".join(["fix these, or see differences.py:", *breaks]), pytrace=False)
 
 
-def test_every_difference_is_a_correction_with_an_upgrade_note():
-    codes, changelog = {correction.code for correction in CORRECTIONS}, (ROOT / "CHANGELOG.md").read_text()
-    assert DIFFERENCES.keys() <= codes
-    assert [code for code in codes if f"`{code}`" not in changelog] == []
+def test_every_difference_is_a_correction_in_the_reference():
+    codes = sorted(correction.code for correction in CORRECTIONS)
+    table = (ROOT / "docs/reference/corrections.md").read_text()
+    assert DIFFERENCES.keys() <= set(codes)
+    assert sorted(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE)) == codes == sorted(set(codes))

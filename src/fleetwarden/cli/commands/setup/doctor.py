@@ -75,6 +75,8 @@ def _show(call: Call, findings: list[dict[str, Any]], errors: int, warnings: int
         call.screen.line(f"{SIGNS[level]} {finding['check']}: {call.words(finding['told'])}", tone=TONES[level])
         if finding["hint"] and level != "ok":
             call.screen.line(f"→ {call.words(finding['hint'])}", indent=4)
+    if any(finding["check"] == "upgrade" for finding in findings):
+        call.screen.line(call.words("→ to look up these corrections, run fleetwarden docs corrections"), indent=4)
     message = (
         f"{counted(errors, 'error')}, {counted(warnings, 'warning')}" if errors or warnings else "nothing is wrong"
     )
