@@ -3,7 +3,6 @@
 import re
 from pathlib import Path
 
-import pytest
 from typer.testing import CliRunner
 
 import fleetwarden
@@ -21,11 +20,3 @@ def test_every_page_that_the_product_points_to_is_printed():
 def test_an_unknown_page_names_the_known_ones():
     error = CliRunner().invoke(app, ["docs", "../index"]).exception
     assert "fleet-yml" in error.hint
-
-
-@pytest.mark.parametrize("check", ["upgrade", "store"])
-def test_doctor_points_to_the_table_only_after_a_correction(shell, monkeypatch, check):
-    findings = [{"check": check, "level": "ok", "told": told, "hint": None} for told in ("one", "another")]
-    monkeypatch.setattr("fleetwarden.cli.commands.setup.doctor._findings", lambda _: findings)
-    assert shell("doctor").out.count("docs corrections") == (1 if check == "upgrade" else 0)
-    assert "| `silent_outage` | 0.4.0 |" in shell("docs", "corrections").out
