@@ -65,6 +65,7 @@ CONSOLE_PAGES = {
     "/policy": ["/policy"],
     "/freezes": ["/freezes"],
     "/updates": ["/updates"],
+    "/help/{entry}": ["/help/failed-job"],
 }
 
 

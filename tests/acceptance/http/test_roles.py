@@ -157,7 +157,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
         "/sso/start",
         "/sso/callback",
     }
-    pages |= {"/approvals", "/activity", "/policy", "/freezes"}
+    pages |= {"/approvals", "/activity", "/policy", "/freezes", "/help/{entry}"}
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 
 

@@ -20,3 +20,9 @@ def test_every_page_that_the_product_points_to_is_printed():
 def test_an_unknown_page_names_the_known_ones():
     error = CliRunner().invoke(app, ["docs", "../index"]).exception
     assert "fleet-yml" in error.hint
+
+
+def test_the_help_that_a_message_names_is_printed():
+    entry = CliRunner().invoke(app, ["docs", "missing-data-folder"]).output
+    assert (entry.startswith("# Missing data folder\n"), "mv -T" in entry, "Slow job" in entry) == (True, True, False)
+    assert "### Slow job" in CliRunner().invoke(app, ["docs", "why-is-it-waiting"]).output

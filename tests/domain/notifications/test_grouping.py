@@ -117,3 +117,13 @@ def test_a_line_that_a_worse_one_has_overtaken_is_marked_as_earlier() -> None:
     news = [told(1, severity="info", text="web goes ahead"), told(2, text="web failed"), told(3, text="web is held")]
     [row] = numbered(fold("oncall", [], news, NOW))
     assert message_of(row, "h1").body.splitlines()[:3] == ["web failed", "Earlier: web goes ahead", "web is held"]
+
+
+def test_a_message_names_its_help_unless_it_is_quiet_or_a_resolve():
+    [row] = numbered(fold("oncall", [], [told(1, text="web: /srv/web went missing on the host")], NOW))
+    assert message_of(row, "h1").body.splitlines()[-2] == "Help: fleetwarden docs missing-data-folder"
+    linked = message_of(row, "h1", console="https://plane.example/")
+    assert linked.body.splitlines()[-2] == "Help: https://plane.example/help/missing-data-folder"
+    assert linked.fields == message_of(row, "h1").fields
+    resolve = msgspec.structs.replace(row, fields=Fields(resolved=True))
+    assert "Help" not in message_of(row, "h1", quiet=True).body + message_of(resolve, "h1").body

@@ -187,3 +187,18 @@ def test_a_page_states_the_reason_for_an_approval_once(fleet, monkeypatch):
 def test_a_check_that_is_newer_than_the_responses_date_is_not_in_the_future():
     now = datetime(2027, 1, 4, 12, tzinfo=UTC)
     assert (since("2027-01-04T12:00:01.1Z", now), since("2027-01-04T11:59:48Z", now)) == ("now", "12 s ago")
+
+
+def test_a_held_update_links_to_its_help(fleet, monkeypatch):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    fleet.push("2")
+    fleet.run()
+    failure = Outcome(ok=False, code=BACKUP_FAILED, detail="its backup exited with code 1, so nothing was replaced")
+    monkeypatch.setattr(fleet.substrate, "actuate", lambda _: failure)
+    fleet.answer("approved")
+    fleet.run(10)
+    (user := signed_in(fleet, "viewer")).open("/updates")
+    assert "prints the command's last output" in user.follow("Help: Failed backup")
+    user.open("/help/no-such-entry")
+    assert user.status == 404

@@ -49,7 +49,13 @@ class Notifications(Component):
         surroundings = Surroundings(self._service_of, parts.sightings.last_of, local_zone(os.environ))
         self.router = NotificationRouter(parts.store, self.file, surroundings)
         self.sender = NotificationSender(
-            parts.store, self.file, self.channel, self._dispatch, sender=parts.settings.fleet_host, link=self._link
+            parts.store,
+            self.file,
+            self.channel,
+            self._dispatch,
+            sender=parts.settings.fleet_host,
+            link=self._link,
+            console=parts.settings.fleet_public_url,
         )
         self.views = NotificationOperations(
             parts.store,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.rollouts.names import Names, named
 from fleetwarden.presentation import labels
+from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import counted, impact_in, status_word
 from fleetwarden.presentation.times import ago, localised, shown
 
@@ -67,6 +68,7 @@ def _facts(approval: core.Approval) -> dict[str, object]:
         "impact": impact_in(evidence),
         "because": reason,
         "note": approval.get("note"),
+        "help": approval["status"] == "pending" and help_commands(risk, reason),
     }
 
 

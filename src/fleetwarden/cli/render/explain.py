@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.rollouts.names import Names, named
+from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
 
@@ -94,6 +95,8 @@ def show_explanation(screen: Screen, body: core.Explanation, words: Words, names
         screen.line(words(localised(named(str(note), names), now)), indent=2)
     _conditions(screen, body, words, now)
     _follow(screen, body, words, now)
+    if commands := help_commands(body.get("reason"), *(body.get("notes") or ())):
+        screen.line(f"Help: {commands}", indent=2)
 
 
 def _matching_rules(screen: Screen, body: core.Explanation) -> None:

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.times import ago, localised, zoned
 
 __all__ = ["show_incident", "show_incidents", "show_open"]
@@ -55,6 +56,9 @@ def show_incident(screen: Screen, incident: Item, now: datetime | None, words: C
     for number, step in enumerate(incident["next_steps"]):
         screen.continued(f"{'Or' if number else 'Next step':<12}", step["label"], indent=12)
         screen.line(f"{'':<14}{words(step['command'])}", indent=14)
+    texts = (incident[field] for field in ("progress", "blocked_by", "cause", "title"))
+    if incident["state"] == "open" and (commands := help_commands(*texts)):
+        screen.continued(f"{'Help':<12}", commands, indent=12)
     if output := incident["output"]:
         screen.line()
         screen.line(f"Last output of {output['service']}, replica {output['replica']}:")

@@ -9,6 +9,7 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.rollouts.names import short
 from fleetwarden.domain.updates.model import RETRY
+from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
 from fleetwarden.presentation.times import localised, shown, since
 
@@ -41,6 +42,7 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
             "Source": not each.get("notes") and each["source_label"],
             "To retry" if retries else "Command": words(_command(each)),
             "Note": " quarantine clear " in each["command"] and SETTINGS_IN_RETRY,
+            "Help": help_commands(each["reason"]),
         }
         for name, value in facts.items():
             if value:

@@ -48,13 +48,14 @@ class NotificationSender:
         *,
         sender: str,
         link: Callable[[Delivery], str] = lambda _: "",
+        console: str = "",
     ) -> None:
         self._store = store
         self._source = source
         self._channel = channel
         self._dispatch = dispatch
         self._sender = sender
-        self._link = link
+        self._link, self._console = link, console
         self._lock = Lock()
         self._busy: set[str] = set()
         self._backoffs: dict[str, TargetBackoff] = {}
@@ -130,7 +131,12 @@ class NotificationSender:
         error, rejected, withheld = "", False, None
         try:
             message = message_of(
-                claimed, self._sender, self._link(claimed), with_output=target.output, quiet=target.quiet
+                claimed,
+                self._sender,
+                self._link(claimed),
+                console=self._console,
+                with_output=target.output,
+                quiet=target.quiet,
             )
             withheld = self._channel.send(target, message)
         except Exception as raised:  # noqa: BLE001 - may be third-party code

@@ -14,6 +14,7 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.redaction import redact, without_output
 from fleetwarden.domain.sentences import capitalised
 from fleetwarden.ports.notices import Message
+from fleetwarden.presentation.help_entries import entries_for
 
 __all__ = ["message_of", "signature"]
 
@@ -26,15 +27,24 @@ _TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)(?:\.\d+)?Z", re.ASC
 
 
 def message_of(
-    delivery: Delivery, sender: str, link: str = "", *, with_output: bool = True, quiet: bool = False
+    delivery: Delivery,
+    sender: str,
+    link: str = "",
+    *,
+    console: str = "",
+    with_output: bool = True,
+    quiet: bool = False,
 ) -> Message:
-    """Format a delivery. Without a `link`, the command of the next step takes its place."""
+    """Format a delivery. Without a `link`, the command of the next step takes its place.
+
+    `console` is the console's public URL, for the link to the manual's entry.
+    """
     delivery = delivery if with_output else _without_output(delivery)
-    message = _plain(delivery, sender, link)
+    message = _plain(delivery, sender, link, console)
     return _quiet(message, delivery, sender) if quiet or delivery.fields.title else message
 
 
-def _plain(delivery: Delivery, sender: str, link: str) -> Message:
+def _plain(delivery: Delivery, sender: str, link: str, console: str) -> Message:
     """Format a delivery with its severity in the title, and a body that stands alone."""
     fields, (first, *others) = delivery.fields, delivery.lines
     summary, cause, blocked_by = _readable(first.summary), _readable(fields.cause), _readable(fields.blocked_by)
@@ -51,6 +61,7 @@ def _plain(delivery: Delivery, sender: str, link: str) -> Message:
     lines += ["Earlier: " * (line.at < first.at) + _readable(line.summary) + _repeats(line) for line in others]
     if beyond := delivery.count - sum(line.count for line in delivery.lines):
         lines.append(f"and {beyond} more notices: fleetwarden journal list --kind notice")
+    lines += _help(delivery, console)
     at = rfc3339(min(line.at for line in delivery.lines))
     lines.append(f"-- {signature(sender)}, {_readable(at)}, message {delivery.id}")
     progresses = others and fields.kind == NoticeKind.ACTION and delivery.severity == "info"
@@ -89,13 +100,26 @@ def _plain(delivery: Delivery, sender: str, link: str) -> Message:
     )
 
 
+def _help(delivery: Delivery, console: str) -> list[str]:
+    """Return the line that leads to the manual's entry for a delivery, or no line if the manual has no such entry."""
+    fields = delivery.fields
+    texts = (*(line.summary for line in delivery.lines), fields.blocked_by, fields.cause)
+    found = [] if fields.resolved else entries_for(*texts)
+    return [
+        f"Help: {console.rstrip('/')}/help/{each.anchor}" if console else f"Help: {each.command}" for each in found[:1]
+    ]
+
+
 def signature(sender: str) -> str:
     """Name the product and the host that it runs on."""
     return PRODUCT if sender == PRODUCT else f"{PRODUCT} on {sender}"
 
 
 def _quiet(message: Message, delivery: Delivery, sender: str) -> Message:
-    """Give a message the quiet style: a title that stands alone, a body that adds to it, and ids in the last line."""
+    """Give a message the quiet style: a title that stands alone, a body that adds to it, and ids in the last line.
+
+    It has no line for help, since it has to stay short, and the page behind its link has that help.
+    """
     fields, (first, *others) = delivery.fields, delivery.lines
     ids = [fields.incident, fields.approval]
     if fields.title:

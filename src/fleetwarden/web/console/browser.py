@@ -14,6 +14,7 @@ from fleetwarden.app.auth.identity import Caller, Forbidden
 from fleetwarden.app.auth.sessions import LIFETIME_S, Session
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation import labels, snapshots
+from fleetwarden.presentation.help_entries import entries_for
 from fleetwarden.web.api.context import plane_of, root_of
 from fleetwarden.web.console import formatting, records
 
@@ -37,6 +38,7 @@ _TEMPLATES = jinja2.Environment(
     auto_reload=False,
 )
 _TEMPLATES.globals |= {"fmt": formatting, "labels": labels, "copies": snapshots, "records": records, "names": {}}
+_TEMPLATES.globals["help_for"] = entries_for
 _PAGE = re.compile(r"(/|(/[\w%~-][\w.%~-]*)+)(\?[\w.%~+=&-]*)?", re.ASCII)
 _BELOW_ROOT = "_path"  # ends the name of a cookie that is limited to the public path
 

@@ -17,6 +17,7 @@ from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.help_entries import entries as help_entries
 from fleetwarden.presentation.labels import act
 from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.web.api.context import ServedPlane, plane_of
@@ -24,6 +25,7 @@ from fleetwarden.web.api.errors import status_of
 from fleetwarden.web.api.fields import problem_of_text
 from fleetwarden.web.console import formatting, records
 from fleetwarden.web.console.browser import caller_of, describe_error, render, session_of
+from fleetwarden.web.console.help import html_of
 from fleetwarden.web.console.steps import Steps
 
 __all__ = ["action_of", "router"]
@@ -401,3 +403,10 @@ def policy(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Valu
 @_page("/freezes", "freezes.html")
 def freezes(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
     return {"frozen": plane.administration.freeze_status(caller)}
+
+
+@_page("/help/{entry}", "help.html")
+def help_entry(_plane: ServedPlane, _caller: Caller, query: Mapping[str, str]) -> Values:
+    if (entry := help_entries().get(query["entry"])) is None:
+        raise NotFound(f"unknown help entry {query['entry'][:40]!r}")
+    return {"title": entry.title, "body": html_of(entry)}

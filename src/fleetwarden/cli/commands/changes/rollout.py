@@ -69,6 +69,7 @@ def _line(body: Mapping[str, Any]) -> str:
 
 def _show(call: Call, body: Mapping[str, Any]) -> None:
     from fleetwarden.domain.rollouts.names import short
+    from fleetwarden.presentation.help_entries import help_commands
 
     version = body.get("exact_version") or body["version"] or ""  # an older plane lacks the former
     pinned = "@" in version  # a tag may have moved since it got its name
@@ -83,6 +84,8 @@ def _show(call: Call, body: Mapping[str, Any]) -> None:
         call.screen.table(("VERSION", "DEFINITION", "READY"), rows)
     for command in body["commands"]:
         call.screen.line(call.command(f"rollout {command} {body['service']}"))
+    if commands := help_commands(body["message"]):
+        call.screen.line(f"Help: {commands}", indent=2)
 
 
 def _send(call: Call, service: str, command: str, **body: object) -> None:

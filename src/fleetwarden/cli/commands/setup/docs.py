@@ -1,4 +1,4 @@
-"""`docs`: print a page of the reference, which is installed with the package."""
+"""`docs`: print a page of the reference or an entry of "Why is it waiting?", which are installed with the package."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import typer
 
 import fleetwarden
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.presentation import help_entries
 
 __all__ = ["docs"]
 
@@ -16,15 +17,19 @@ __all__ = ["docs"]
 def docs(
     page: Annotated[str, typer.Argument(metavar="[PAGE]", help="Page, such as fleet-yml. Default: list them.")] = "",
 ) -> None:
-    """Print a page of the reference as Markdown."""
+    """Print a page of the reference, or the help that a message names, as Markdown."""
     package = Path(fleetwarden.__file__).parent
     shipped = package / "data/reference"  # a wheel contains a copy of docs/reference
     folder = shipped if shipped.is_dir() else package.parents[1] / "docs/reference"
     pages = {file.stem: file for file in sorted(folder.glob("*.md"))}
+    names, name = [*pages, help_entries.PAGE], page.removesuffix(".md").replace(".", "-")
     if not page:
-        typer.echo("\n".join(pages))
-        return
-    file = pages.get(page.removesuffix(".md").replace(".", "-"))
-    if file is None:
-        raise Misconfigured(f"the reference has no page {page!r}", hint=f"pages: {', '.join(pages)}")
-    typer.echo(file.read_text(encoding="utf-8"), nl=False)
+        typer.echo("\n".join(names))
+    elif name in pages:
+        typer.echo(pages[name].read_text(encoding="utf-8"), nl=False)
+    elif name == help_entries.PAGE:
+        typer.echo(help_entries.page_text(), nl=False)
+    elif entry := help_entries.entries().get(name):
+        typer.echo(f"# {entry.title}\n\n{entry.body}")
+    else:
+        raise Misconfigured(f"the reference has no page {page!r}", hint=f"pages: {', '.join(names)}")
