@@ -24,6 +24,7 @@ config:
   policy: null   # default: every action needs approval
   signals: null
   events: null
+  playbooks: null
   notify: null
   sso: null      # single sign-on; its provider needs sso.clientSecret and settings.FLEET_PUBLIC_URL
 
