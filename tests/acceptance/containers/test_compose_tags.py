@@ -58,3 +58,16 @@ def test_the_file_follows_an_update_and_the_automatic_rollback_of_the_next(world
     wait_for(lambda: finished(world, "rollback_service") == ["succeeded"], lambda: world.run("status").out)
     assert f"wrote {registry.shop}:1.2.0" in str(world.ask("/executions"))
     assert (file.read_text(), compose_up_changes_nothing()) == (updated, True)
+
+
+def test_a_digest_from_an_earlier_store_is_held_with_the_command_that_resumes_updates(world, rig, registry):
+    digest = registry.push("shop", "latest", "1")
+    rig.docker("run", "-d", "--name=shop", "--network=none", "--label=mine", f"{registry.shop}:latest@{digest}")
+    registry.push("shop", "latest", "2")
+    manage(world, state="held", selector="mine", follow={"track": "digest"})
+    assert "fleetwarden updates deploy shop" in world.ask("/updates")["items"][0]["reason"]
+    assert world.run("updates", "deploy", "shop").code == 0
+    wait_for(lambda: finished(world, "deploy_service"), lambda: world.run("approvals", "list").out)
+    await_states(world, "current")
+    update(world, registry, "3")
+    assert rig.version("shop") == "3"

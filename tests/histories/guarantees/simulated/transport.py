@@ -127,7 +127,7 @@ class Transport:
 
     def discovery_patches(self):
         yield patch("fleetwarden.adapters.substrates.docker.discovery.Engine", lambda *_, **__: Client(self))
-        yield patch("fleetwarden.adapters.substrates.docker.discovery._origin", lambda _: "simulated")
+        yield patch("fleetwarden.adapters.substrates.docker.discovery._origin", lambda _: ("simulated", "machine"))
         yield patch("fleetwarden.app.config.selection.Thread", InlineThread)
 
     def deliver(self):
