@@ -33,7 +33,7 @@ class StoreRule:
         """Evaluate the rule, and return the number of delivery attempts."""
         cause, lasted_s = self._probe.failure()
         if self._was_failing and lasted_s >= PAGE_AFTER_S:
-            consequence = "it repairs nothing and reports no failed service"
+            consequence = "it cannot repair or report failed services"
             self._alert.fire(f"The plane on {self._host} cannot write to its store, so {consequence}", cause)
         elif self._probe.is_stable():
             self._alert.resolve(f"The plane on {self._host} can write to its store again")

@@ -195,12 +195,17 @@ def _rollout(target: QuietTarget, entry: JournalEntry, notice: RoutedNotice) -> 
 
 
 def _is_told_otherwise(target: QuietTarget, entry: JournalEntry, *, gets_incidents: bool) -> bool:
-    """Whether an incident tells what a watch reports, or the watch has found no failure."""
+    """Whether an incident tells what a watch reports, or the watch has found no failure.
+
+    An alert that was open before a fix began does not tell that the fix has failed too.
+    """
     if "watch" not in entry.detail:
         return False
     watch = target.tx.watches.get(parse_id("V", str(entry.detail["watch"])))
     if watch.status is WatchStatus.FAILED:
-        return gets_incidents and watch.kind != Kind.SCALE
+        incident = target.told_incident(watch.service)
+        is_failed_fix = incident is not None and incident.opened_at < watch.started
+        return gets_incidents and watch.kind != Kind.SCALE and not is_failed_fix
     if watch.status is WatchStatus.RUNNING:  # the release is slow to start
         return target.is_in_told_incident(watch.service)
     return watch.status is WatchStatus.UNOBSERVED and not watch.findings.unchecked

@@ -69,8 +69,13 @@ class QuietTarget:
 
     def is_in_told_incident(self, service: str) -> bool:
         """Whether this target has an open alert for an incident of the service."""
+        return self.told_incident(service) is not None
+
+    def told_incident(self, service: str) -> Incident | None:
+        """Return the service's incident, if this target has an open alert for it."""
         seq = self.tx.faults.assigned([service]).get(service)
-        return bool(seq) and self.was_told(self.tx.incidents.get(seq or 0))
+        incident = self.tx.incidents.get(seq) if seq else None
+        return incident if incident is not None and self.was_told(incident) else None
 
     def announce(self, incident: Incident, notice: RoutedNotice) -> None:
         """Send the state of an open incident. From then on, the incident tells the stories of its repairs."""
