@@ -123,6 +123,18 @@ def test_hosts_that_differ_are_named_and_page_once_if_that_lasts(fleet, monkeypa
     assert (fleet.warnings(), fleet.notices()) == ([], ["critical", "info"])
 
 
+def test_every_host_keeps_the_services_of_all_while_their_selectors_differ(fleet):
+    fleet.restart("h2", selector="b")
+    assert [names(plane, "host") for plane in fleet.planes.values()] == [{"one": "h1", "two": "h2"}] * 2
+
+
+def test_another_hosts_service_is_shown_until_the_next_pass_reads_it_again(fleet):
+    plane = fleet.planes["h1"]
+    plane.tick("host_observer")
+    fleet.site.clock.advance(2.2 * plane.settings.fleet_reconciler_interval)  # each host's pass, at its latest
+    assert plane.fleet.service(local_admin(), "two")["status"] == "up"
+
+
 def test_a_repair_that_its_host_refuses_is_not_proposed_again_until_the_policies_agree(fleet):
     fleet.restart("h2", tier="forbidden")
     fleet.fakes["h2"].crash("two", 0)

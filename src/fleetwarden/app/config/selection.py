@@ -192,7 +192,7 @@ class SelectedConfiguration:
     def _merge(self, declared: Configuration) -> Configuration:
         selectors = declared.fleet.selectors
         catalog, origins, errors = self._results
-        results = [selected_by(selector, catalog, origins.get(key_of(selector))) for selector in selectors]
+        results = [selected_by(each, selectors, catalog, origins.get(key_of(each))) for each in selectors]
         fleet = with_selected(declared.fleet, results, providers(), self._selected, yaml_tree.parse)
         self._selected = fleet.services.keys() - declared.fleet.services.keys()
         failures = [

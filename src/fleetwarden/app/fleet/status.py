@@ -382,8 +382,13 @@ class FleetViews:
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
         last = self._observations.last_of(name)
-        bound = int(self.facts.evidence_age_s * SECOND)
-        return None if last is None or now - last.observed_at > bound else last
+        return None if last is None or now - last.observed_at > self._age_max else last
+
+    @property
+    def _age_max(self) -> Micros:
+        """The age up to which an observation is shown. That of another host has aged there before it is read here."""
+        hops = 2 if HOST_OBSERVER in self._ticks else 1
+        return int(hops * self.facts.evidence_age_s * SECOND)
 
     def status(self, caller: Caller) -> core.Status:
         """The first line of `status`, its warnings, and all services."""
@@ -418,7 +423,7 @@ class FleetViews:
         services = self._configuration.current().last_good_fleet.services
         now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.standing()))
         desired = {override.service: override.state for override in overrides}
-        oldest, last = now - int(self.facts.evidence_age_s * SECOND), self._observations.last()
+        oldest, last = now - self._age_max, self._observations.last()
         by_state: dict[str, list[str]] = {name: [] for name in STATES}
         for name in self._index(services).names:
             seen = last.get(name)

@@ -139,9 +139,27 @@ def _of(selector: Selector, listings: Sequence[Listing]) -> list[Listing]:
     return [listing for listing in listings if listing.selector == key]
 
 
-def selected_by(selector: Selector, catalog: Catalog, own_origin: str | None) -> list[Selected]:
+def _of_differing_hosts(selector: Selector, selectors: Sequence[Selector], catalog: Catalog) -> list[Listing]:
+    """Return what other hosts have listed with their own version of a selector, as while hosts are edited in turn.
+
+    Their services must stay in the fleet, or their incidents would end and their releases would hold back no other.
+    Nothing is returned if the listings could belong to another of the `selectors`.
+    """
+    local = [each for each in selectors if any(listing.origin for listing in _of(each, catalog.listings))]
+    keys, found = set(map(key_of, selectors)), []
+    for listing in catalog.listings:
+        if listing.origin and listing.selector not in keys:
+            listed = {each.selector for each in catalog.listings if each.origin == listing.origin}
+            if [each for each in local if key_of(each) not in listed] == [selector]:
+                found.append(listing)
+    return found
+
+
+def selected_by(
+    selector: Selector, selectors: Sequence[Selector], catalog: Catalog, own_origin: str | None
+) -> list[Selected]:
     """A selector's workloads.  Unless this plane's source is the only one, each is bound to the host that found it."""
-    listings = _of(selector, catalog.listings)
+    listings = _of(selector, catalog.listings) + _of_differing_hosts(selector, selectors, catalog)
     return [
         Selected(
             name=None if (name := catalog.names.get(workload)) is None else name.name,

@@ -90,7 +90,8 @@ def connect(url: Address) -> psycopg.Connection[Row]:
         complete = conninfo.make_conninfo(url, **missing)
         connection: psycopg.Connection[Row] = psycopg.Connection.connect(complete, autocommit=True)
     except psycopg.Error as error:
-        raise StoreUnavailable(f"{place(url)} cannot be reached: {error}") from error
+        cause = " ".join(str(error).split())  # libpq adds its advice in further lines
+        raise StoreUnavailable(f"{place(url)} cannot be reached: {cause}") from error
     try:
         [(backend,)] = connection.execute(b"SELECT pg_backend_pid()").fetchall()
         if backend == connection.info.backend_pid:
