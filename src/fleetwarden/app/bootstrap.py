@@ -332,7 +332,7 @@ class Plane:
 
     def _build_passes(self) -> None:
         """Build the controllers that use the gate and the executor."""
-        settings, store, files, shared = self.settings, self.store, self.configuration, self.neighbours
+        settings, store, files = self.settings, self.store, self.configuration
         validity = approval_validity_of(settings)
         self.desk = ApprovalService(
             self.ids,
@@ -390,16 +390,20 @@ class Plane:
             source.observed, source.unchanged_s = self.sightings.last, self._substrates.unchanged_s
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
+        self._build_loop()
+
+    def _build_loop(self) -> None:
+        shared = self.neighbours
         self.rest = self._build_rest()
         self.loop: Loop = Loop(
             self.clock,
             self.ids,
-            store,
+            self.store,
             self.wakes,
             self.supervision,
             self._subscriptions(),
             holder=self.holder,
-            lease_ttl_s=settings.fleet_lease_ttl_s if shared is None else shared.ttl_s,
+            lease_ttl_s=self.settings.fleet_lease_ttl_s if shared is None else shared.ttl_s,
             heartbeat=None if shared is None else shared.heartbeat,
             rest=self.rest,
         )

@@ -93,6 +93,12 @@ class Host:
         [approval] = self.json("approvals", "list")["items"]
         self.fleetwarden("approvals", "grant", approval["short_id"])
 
+    def answer(self):
+        return self.shell(f"docker exec shop sh -c '{PROBE}' || :")
+
+    def leads(self):
+        return self.json("status")["controllers"]["fleet_reconciler"]["leads"]
+
     def is_ready(self):
         return self.shell("docker exec fleetwarden python -m fleetwarden._ready && echo ready || :").endswith("ready")
 
@@ -197,9 +203,8 @@ def test_two_hosts_share_one_console_and_survive_the_loss_of_a_plane_a_link_and_
 
         for host in pair.hosts:
             host.rig.make_unhealthy("shop")
-        pair.until(
-            lambda: len(first.json("executions")["items"]) == 3 and all(host.rig.answers("shop") for host in pair.hosts)
-        )
+        pair.until(lambda: len(first.json("executions")["items"]) == 3)
+        pair.until(lambda: all(host.answer() == "1.0" for host in pair.hosts))
 
         first.approve("stop_service", "shop.h2")
         pair.until(lambda: second.rig.inspect(".State.Status", "shop") == ["exited"])
@@ -213,12 +218,12 @@ def test_two_hosts_share_one_console_and_survive_the_loss_of_a_plane_a_link_and_
         pair.until(pair.are_up)
         pair.publish("1.2")
         pair.until(lambda: re.match("shop.h2 .*takes it first", pair.update("shop")["reason"]))
-        pair.until(lambda: [host.rig.version("shop") for host in pair.hosts] == ["1.2", "1.2"])
+        pair.until(lambda: [host.answer() for host in pair.hosts] == ["1.2", "1.2"])
         pair.until(lambda: all(each["state"] == "current" for each in first.json("updates")["items"]))
         pair.until(lambda: all(each["state"] == "resolved" for each in first.json("incidents")["items"]))
         assert (first.pages(), second.pages()) == ([], [])
 
-        leader, other = pair.hosts if first.json("status")["leads"] else reversed(pair.hosts)
+        leader, other = pair.hosts if first.leads() else reversed(pair.hosts)
         counts = {
             "leader": pair.pages_of(
                 lambda: leader.shell("docker kill fleetwarden"),

@@ -55,7 +55,7 @@ class Notifications(Component):
             self._dispatch,
             sender=parts.settings.fleet_host,
             link=self._link,
-            console=parts.settings.fleet_public_url,
+            console=parts.settings.fleet_public_url or "",
         )
         self.views = NotificationOperations(
             parts.store,
