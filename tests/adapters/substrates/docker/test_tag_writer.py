@@ -1,11 +1,14 @@
 """With `write_tag`, the user's files follow deploys and rollbacks, as real Compose resolves them."""
 
 import os
+import threading
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.compose import tag_writer
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
 from fleetwarden.domain.actions import Kind
+from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.docker_rig import IMAGE, NEXT_IMAGE
 
@@ -66,6 +69,19 @@ def test_compose_up_changes_nothing_after_a_deploy_and_its_rollback(project, tex
     project.act(Kind.ROLLBACK, IMAGE)
     assert project.contents() == original
     assert project.ids() == project.up()
+
+
+def test_a_write_that_runs_out_of_time_is_made_later_unless_a_rollback_has_followed(project, monkeypatch):
+    project.create(BY_VARIABLE)
+    monkeypatch.setattr(tag_writer, "WRITE_S", 0)
+    with tag_writer._LOCK:
+        assert "one more attempt follows" in project.act(Kind.DEPLOY, NEXT_IMAGE)
+        project.act(Kind.ROLLBACK, IMAGE)
+    eventually(lambda: all(each.name != "write-tag" for each in threading.enumerate()))
+    assert project.env.read_bytes() == b"TAG=1 # stays\r\n"
+    project.act(Kind.DEPLOY, NEXT_IMAGE)
+    eventually(lambda: all(each.name != "write-tag" for each in threading.enumerate()))
+    assert (project.env.read_bytes(), project.ids()) == (b"TAG=2 # stays\r\n", project.up())
 
 
 def link(project):

@@ -15,9 +15,10 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
-from threading import Lock
+from threading import Lock, Thread
 from typing import Any
 
+import structlog
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.compose.compose_files import (
@@ -33,32 +34,65 @@ from fleetwarden.domain.images import parse_reference, same_repository, same_tag
 
 __all__ = ["NotWritten", "write_tag"]
 
+log = structlog.get_logger(__name__)
 WRITE_S = 12.0  # within a step, which has 20 s
+RETRY_S = 300.0
 EDITS_MAX = 3  # that Compose is asked about
 _LOCK = Lock()  # the services of a project share its files
+_LATEST: dict[tuple[str, ...], str] = {}  # by service: the version to write, so that a late attempt undoes no rollback
 
 
 class NotWritten(Exception):
     """The files are as they were. The message says why."""
 
 
+class _TooSlow(NotWritten):
+    """The attempt may succeed with more time."""
+
+
 def write_tag(compose: ComposeFiles, container: Container, replaceable: Collection[str]) -> str:
     """Make the files name the container's tag. Return the changed file, or "" if they name that tag already.
 
     Only the tag of one of the `replaceable` versions is overwritten, since any other is a person's choice.
-    Raises NotWritten.
+    Raises NotWritten. If the time has run out, as on a busy host, one more attempt follows in the background.
     """
-    until = time.monotonic() + WRITE_S
-    if not _LOCK.acquire(timeout=WRITE_S / 2):
-        raise NotWritten("another tag was still being written")
+    _LATEST[_service_of(container)] = container.version
     try:
+        return _attempt(compose, container, replaceable, WRITE_S)
+    except _TooSlow as error:
+        Thread(target=_retry, args=(compose, container, replaceable), name="write-tag", daemon=True).start()
+        raise NotWritten("Compose was too slow (one more attempt follows)") from error
+
+
+def _retry(compose: ComposeFiles, container: Container, replaceable: Collection[str]) -> None:
+    try:
+        log.info("tag written late", container=container.name, file=_attempt(compose, container, replaceable, RETRY_S))
+    except NotWritten as reason:
+        log.warning("tag not written", container=container.name, reason=str(reason))
+
+
+def _attempt(compose: ComposeFiles, container: Container, replaceable: Collection[str], within_s: float) -> str:
+    until = time.monotonic() + within_s
+    if not _LOCK.acquire(timeout=within_s / 2):
+        raise _TooSlow("another tag was still being written")
+    try:
+        if _LATEST[_service_of(container)] != container.version:
+            raise NotWritten("the service has moved to another version")
         return _write(compose, container, replaceable, until)
+    except NotWritten as error:
+        if time.monotonic() >= until:
+            raise _TooSlow(str(error)) from error
+        raise
     except OSError as error:
         raise NotWritten(f"the file cannot be replaced ({(error.strerror or 'unknown error').lower()})") from error
     except ValueError as error:
         raise NotWritten("the file cannot be parsed") from error
     finally:
         _LOCK.release()
+
+
+def _service_of(container: Container) -> tuple[str, ...]:
+    return (*files_of(container), container.labels.get(f"{COMPOSE}service", ""))
 
 
 def _write(compose: ComposeFiles, container: Container, replaceable: Collection[str], until: float) -> str:
