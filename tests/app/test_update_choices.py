@@ -143,6 +143,17 @@ def test_a_pause_holds_a_whole_application_and_needs_the_role_for_each_member_to
         choices(fleet).resume(staging, "a")
 
 
+def test_the_update_after_the_end_of_ones_own_pause_is_as_automatic_as_without_it(fleet):
+    fleet.policy({"source": "operator", "tier": "approval_required"})
+    fleet.start()
+    choices(fleet).pause(ADMIN, "web")
+    fleet.push("2")
+    fleet.run()
+    choices(fleet).resume(ADMIN, "web")
+    fleet.run()
+    assert (fleet.deployed(), fleet.pending()) == (["web"], [])
+
+
 def test_the_update_after_a_resume_is_judged_as_its_callers(fleet):
     fleet.policy({"source": "operator", "tier": "approval_required"})
     fleet.start()

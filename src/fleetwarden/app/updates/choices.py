@@ -64,12 +64,15 @@ class UpdateChoices:
         return self._run(caller, name, reason, change)
 
     def resume(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
-        """End the pause. The caller becomes the author of the updates that the pause has held."""
+        """End the pause. The caller becomes the author of the updates that another person's pause has held.
+
+        Ending one's own pause allows nothing that would not have happened without that pause.
+        """
 
         def change(tx: Tx, choices: Choices) -> tuple[Choices, str]:
             if not choices.paused_by:
                 raise NotFound(f"the updates of {name} are not paused", hint=_LISTED)
-            for update in _moving_with(tx, name):
+            for update in _moving_with(tx, name) if choices.paused_by != caller.person else ():
                 record_author(tx, update.service, caller.author, [version_goal(update.available)])
             return replace(choices, paused_by=""), f"The updates of {name} are resumed"
 
