@@ -206,3 +206,13 @@ def test_a_failure_that_a_dependency_may_have_caused_does_not_count(fields, db_p
         "db": replace(seen(UP, "db")["db"], instances=(db,)),
     }
     assert ("web" in memory_of(services, (0, seen(UP, "web", "db")), (30, failed)).fell) is counts
+
+
+@pytest.mark.parametrize(("elsewhere", "spared"), [(0, True), (2, True), (3, False)])
+def test_the_storm_of_one_host_spares_the_others_until_they_fail_too(elsewhere: int, spared: bool) -> None:
+    def failed(hosts: dict[str, int]) -> dict[str, UnhealthyCount]:
+        names = tuple(f"s{number}" for number in range(sum(hosts.values())))
+        return {FLEET: UnhealthyCount(names=names, total=10, hosts=hosts)}
+
+    storms = step(step(Storms(), failed({"h2": 4}), LIMITS, 1), failed({"h2": 4, "h1": elsewhere}), LIMITS, 2)
+    assert (storms.for_group("", "h2") is None, storms.for_group("", "h1") is None) == (False, spared)

@@ -722,6 +722,13 @@ CORRECTIONS = (
         right="an alert justifies one restart, until it resolves or has not been delivered for five hours",
         affects=lambda subject: subject.service.spec is None,
     ),
+    Correction(
+        code="storm_of_one_host",
+        release="0.5.0",
+        wrong="the failure of one host's services could stop the repairs on every host",
+        right="that storm stops repairs only on its own host",
+        affects=lambda subject: bool(subject.service.host),
+    ),
 )
 
 

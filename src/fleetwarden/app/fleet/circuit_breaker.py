@@ -87,7 +87,8 @@ def storm_warnings(storms: Storms) -> list[str]:
     """A line of `status` for each open breaker, with what closes it."""
     return [
         f"storm since {rfc3339(breaker.since)}: {breaker.unhealthy} of {breaker.total} services "
-        f"of {describe_scope(scope)} are unhealthy, so automatic actions are denied; "
+        f"of {describe_scope(scope)} are unhealthy, so automatic actions are denied"
+        f"{breaker.host and ' on host '}{breaker.host}; "
         "it ends after 5 stable minutes, or: fleetwarden storm clear --reason …"
         for scope, breaker in sorted(storms.open.items())
     ]

@@ -504,7 +504,8 @@ class PolicyContext:
             return ""
         if self._storms is None:
             return "the stored circuit breaker state cannot be read"
-        breaker = self._storms.for_group(request.group)
+        service = self.configuration.last_good_fleet.services.get(request.target)
+        breaker = self._storms.for_group(request.group, None if service is None else service.host)
         if breaker is None or (request.kind == Kind.RESTART and request.target in self._storms.root_causes):
             return ""
         return f"a storm since {rfc3339(breaker.since)}: {breaker.unhealthy} of {breaker.total} services are unhealthy"

@@ -4,7 +4,7 @@ A service counts as unhealthy for ten minutes after it went from up to down or u
 to be stopped, was removed, or is in an allowed change does not count, and neither does one whose dependency has failed
 or restarted, or has yet to be ruled out.
 The breaker opens at max(a number, a share) of the fleet or of a group of three or more.  It closes after five minutes
-below that, or when an operator clears it.
+below that, or when an operator clears it.  If the failures of one host have opened it, it spares the other hosts.
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ class StormLimits(Record):
 
 
 class Breaker(Record):
-    """An open breaker.  `calm_since`: since when there are fewer than `threshold`, None while there are not."""
+    """An open breaker.  `calm_since`: since when there are fewer than `threshold`, None while there are not.
+
+    With a `host`, it denies actions only on that host's services.
+    """
 
     since: Micros
     unhealthy: int = msgspec.field(name="sick")  # the stored key
@@ -67,6 +70,7 @@ class Breaker(Record):
     threshold: int
     names: tuple[str, ...] = ()
     calm_since: Micros | None = None
+    host: str = ""
 
 
 class Storms(Record):
@@ -77,9 +81,11 @@ class Storms(Record):
     excused: tuple[str, ...] = ()  # unhealthy at the last manual clear; ignored until they recover
     root_causes: tuple[str, ...] = ()  # failed dependencies of other failed services, which may be restarted in a storm
 
-    def for_group(self, group: str) -> Breaker | None:
-        """The breaker that covers a service of this group, the fleet's first."""
-        return self.open.get(FLEET) or (self.open.get(group_scope(group)) if group else None)
+    def for_group(self, group: str, host: str | None = None) -> Breaker | None:
+        """The breaker that covers a service of this group and host, the fleet's first."""
+        scopes = (FLEET, group_scope(group)) if group else (FLEET,)
+        breakers = (self.open[scope] for scope in scopes if scope in self.open)
+        return next((each for each in breakers if not (host and each.host) or each.host == host), None)
 
     def document(self) -> dict[str, JsonValue]:
         """Serialise for the store."""
@@ -93,10 +99,11 @@ class Storms(Record):
 
 
 class UnhealthyCount(Record):
-    """The unhealthy services in a scope, and its size."""
+    """The unhealthy services in a scope, its size, and how many of those services each host has."""
 
     names: tuple[str, ...]
     total: int
+    hosts: Mapping[str, int] = {}
 
 
 class BreakerHistory:
@@ -186,8 +193,9 @@ def count_unhealthy(
         names.setdefault(FLEET, []).append(name)
         if services[name].group:
             names.setdefault(group_scope(services[name].group), []).append(name)
+    hosts = {scope: Counter(services[name].host or "" for name in own) for scope, own in names.items()}
     return {
-        scope: UnhealthyCount(names=tuple(names.get(scope, ())), total=total)
+        scope: UnhealthyCount(names=tuple(names.get(scope, ())), total=total, hosts=hosts.get(scope, {}))
         for scope, total in members.items()
         if scope == FLEET or total >= GROUP_MIN
     }
@@ -208,8 +216,14 @@ def step(
         names = count.names[:NAMES_KEPT]
         if len(count.names) >= threshold:
             since = now if known is None else known.since
+            host = _failed_host(count, threshold, limits.least)
             still[scope] = Breaker(
-                since=since, unhealthy=len(count.names), total=count.total, threshold=threshold, names=names
+                since=since,
+                unhealthy=len(count.names),
+                total=count.total,
+                threshold=threshold,
+                names=names,
+                host=host if known is None or known.host == host else "",
             )
         elif known is not None:
             calm = now if known.calm_since is None else known.calm_since
@@ -217,6 +231,12 @@ def step(
                 still[scope] = msgspec.structs.replace(known, calm_since=calm)
     excused = tuple(name for name in storms.excused if name not in recovered)
     return msgspec.structs.replace(storms, open=still, excused=excused)
+
+
+def _failed_host(count: UnhealthyCount, threshold: int, least: int) -> str:
+    """Return the host whose failures alone reach the threshold, if fewer than `least` are elsewhere. Else ""."""
+    host, failed = max(count.hosts.items(), key=lambda each: each[1], default=("", 0))
+    return host if failed >= threshold and len(count.names) - failed < least else ""
 
 
 def after_clear(storms: Storms, found: Mapping[str, UnhealthyCount], now: Micros) -> Storms:
