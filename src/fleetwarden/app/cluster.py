@@ -194,7 +194,8 @@ def _require_own(known: Host, own_folder: str, settings: Settings) -> None:
             f"host {known.host} is managed from a different data folder than {settings.fleet_data_dir}: two "
             "planes with separate folders would start everything twice",
             hint="on another machine, choose another host name (FLEET_HOST); on the same one, give this plane that "
-            "folder (FLEET_DATA_DIR); if that folder is lost, rename the host and move its services with `host:`",
+            "folder (FLEET_DATA_DIR); if that folder is lost, end any processes that its plane has started, and write "
+            f"{known.folder} into {settings.fleet_data_dir / FOLDER_FILE}",
         )
 
 

@@ -144,11 +144,12 @@ class Pair:
         return found
 
     def are_up(self):
-        services = self.second.json("status")["services"]
-        return {each["name"]: each["host"] for each in services if each["status"] == "up"} == {
-            "shop": "fleetwarden",
-            "shop.h2": "h2",
-        }
+        def up(host):
+            return {
+                each["name"]: each.get("host") for each in host.json("status")["services"] if each["status"] == "up"
+            }
+
+        return all(up(host) == {"shop": "fleetwarden", "shop.h2": "h2"} for host in self.hosts)
 
     def publish(self, version, command=SERVES):
         for host in self.hosts:

@@ -366,7 +366,7 @@ class Diagnosis:
             silent = self._silent_hosts()
         except FleetError:
             return []  # the store check reports this
-        hint = "start that host's plane, or correct `host:` in fleet.yml"
+        hint = "check that each host's plane and engine run, with the same settings, and that each host's name is right"
         return [Finding(check="host", level="error", told=message, hint=hint) for message in silent]
 
     def _placement(self) -> list[Finding]:

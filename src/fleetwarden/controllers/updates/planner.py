@@ -333,7 +333,7 @@ class UpdatePlanner:
         """Return why the member waits for the host that takes images first, or "". A needed fix does not wait."""
         offered = self._by_digest[member.digest]
         running = (each for each in offered if _is_running(each.follower) and not self._is_pinned(each.follower))
-        reason = self._first_host.wait(member, running)
+        reason = self._first_host.wait(member, running, self._choices)
         return "" if reason and self._needs_fix(member) else reason
 
     def _has_failed_release(self, name: str) -> bool:

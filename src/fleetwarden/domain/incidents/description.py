@@ -106,6 +106,7 @@ def _unobserved(fault: Fault, situation: Situation) -> Fault:
     service = situation.service
     block = situation.block or Block(cause=Cause.UNOBSERVED, reason=situation.seen.detail, service=service.name)
     cause = block.reason or f"{service.substrate or 'its observer'} gives no observation"
+    cause = f"host {service.host}: {cause}" if service.host and service.host not in cause else cause
     return _titled(
         replace(fault, cause=clipped(cause, TEXT_MAX)),
         f"{service.name} cannot be observed, so it is not repaired",
