@@ -78,6 +78,14 @@ def test_a_daily_report_waits_for_its_time():
         assert heard(world, 400) == [("low", "web is updated to 2.0")]
 
 
+def test_a_daily_report_leaves_out_an_update_that_was_rolled_back_meanwhile():
+    with running(*THREE[:2], phone={"report_at": "08:30"}) as world:
+        release(world, "good", "web", "queue")
+        world.wait(900)
+        assert world.command("rollback", "queue", "--reason", "a story")[0] == 0
+        assert heard(world, 1000) == [("low", "web is updated to 2.0")]
+
+
 @pytest.mark.parametrize("behaviour", ["crash", "late"])
 def test_a_bad_update_that_is_undone_is_one_message_after_its_outcome(behaviour):
     with running(WEB) as world:

@@ -33,7 +33,7 @@ from fleetwarden.domain.rollouts.releases import REPLACES
 from fleetwarden.domain.rollouts.versions import NAMED_IMAGE
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower, follower_of
-from fleetwarden.domain.updates.model import Repository, Update, UpdateState, with_known_images
+from fleetwarden.domain.updates.model import VERSION_LABEL, Repository, Update, UpdateState, with_known_images
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -203,7 +203,7 @@ class UpdateController:
             by=Source.FOLLOW,
             acting=self._acting,
         )
-        facts = {**request.evidence.facts, REPLACES: follower.observed.version}
+        facts = {**request.evidence.facts, REPLACES: follower.observed.version, VERSION_LABEL: update.available_label}
         if follower.observed.named_image:
             facts[NAMED_IMAGE] = follower.observed.named_image
         return replace(request, evidence=replace(request.evidence, facts=facts))

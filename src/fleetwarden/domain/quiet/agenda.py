@@ -89,6 +89,7 @@ class ReportLine(Record):
     title: str
     text: str
     image: str = ""  # that is available or held
+    release: int = 0  # the number of the release that has updated the service
 
 
 class Agenda(Record, omit_defaults=True):

@@ -10,6 +10,8 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from datetime import tzinfo
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
@@ -20,6 +22,7 @@ from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.quiet.agenda import REPEATED_REPAIRS, ReportLine, Topic, local_time
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Release
+from fleetwarden.domain.rollouts.report import AFTER_WATCH, TAG_WRITTEN
 from fleetwarden.domain.rollouts.versions import UNCOVERED_DATA
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.domain.updates.changes import VersionChange
@@ -202,7 +205,8 @@ def incident_ended(facts: IncidentFacts, *, was_told: bool) -> Text:
     cause, output = ("", "") if was_told else cause_and_output(incident)
     is_barred = failed.release.quarantines and not (failed.release.runs or failed.release.cleared)
     barred = f"{failed.version} will not be tried again" if is_barred else ""
-    duration = "" if was_told else _duration(incident)
+    is_timed = failed.release.cause is not FailureCause.PORT  # a closed port counts as a failure only at a watch's end
+    duration = _duration(incident) if is_timed and not was_told else ""
     details = _sentences([duration, *_unless_in(cause, failed.notes), barred])
     return Text(title=_outcome(failed), cause=cause, output=output, details=details)
 
@@ -293,9 +297,11 @@ def stalled_rollout(request: ActionRequest, state: str, explanation: str) -> Tex
 def update_line(service: str, change: VersionChange, release: Release, notes: Sequence[str], now: Micros) -> ReportLine:
     """Return the line for an update that has not failed. `notes` are the warnings of its rollout."""
     verdict = "(its watch gave no verdict)" if release.phase in (Phase.UNVERIFIED, Phase.WATCHING) else ""
-    text = " ".join(filter(None, (service, change.text, verdict, *_sentences(notes))))
+    text = " ".join(filter(None, (service, change.text, verdict)))
+    if advice := _sentences([note.removeprefix(AFTER_WATCH) for note in notes if not note.startswith(TAG_WRITTEN)]):
+        text = f"{text}. {' '.join(advice)}"
     title = f"{service} is updated to {change.after}"
-    return _line(Topic.UPDATED, service, now, title, text, change.notes)
+    return replace(_line(Topic.UPDATED, service, now, title, text, change.notes), release=release.number)
 
 
 def offer_line(update: Update, change: VersionChange, now: Micros) -> ReportLine:

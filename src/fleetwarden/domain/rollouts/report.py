@@ -17,13 +17,17 @@ from fleetwarden.domain.rollouts.versions import DATA_STAYS, SNAPSHOT
 from fleetwarden.domain.sentences import clipped, listed, prose
 
 __all__ = [
+    "AFTER_WATCH",
     "BYTES_READ",
     "LINES_READ",
     "OLD_REPLICAS_RUN",
+    "TAG_NOT_WRITTEN",
+    "TAG_WRITTEN",
     "excerpt",
     "failure_cause",
     "failure_report",
     "has_caveat",
+    "is_about_files",
     "leftover_job_note",
     "revert_note",
     "stale_job_note",
@@ -33,6 +37,9 @@ __all__ = [
 
 LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
 OLD_REPLICAS_RUN = "its old replicas run again"
+AFTER_WATCH = "once it has passed its watch, "  # these three begin a note about the Compose files
+TAG_WRITTEN = "wrote "
+TAG_NOT_WRITTEN = "its tag was not written"
 _REVERTED = "the old container of "
 _ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic):")
 
@@ -105,6 +112,11 @@ def has_caveat(rollout: Rollout | None, outcome: Outcome) -> bool:
     routine = (_REVERTED, LAST_OUTPUT, DATA_STAYS)
     has_unusual_note = any(note and not note.startswith(routine) for note in rollout.notes)
     return bool(_precautions(rollout)) or has_unusual_note
+
+
+def is_about_files(note: str) -> bool:
+    """Whether a note says how the user's Compose files follow the release."""
+    return note.startswith((AFTER_WATCH, TAG_WRITTEN, TAG_NOT_WRITTEN))
 
 
 def warnings_of(rollout: Rollout | None) -> list[str]:

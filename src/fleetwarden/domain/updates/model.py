@@ -12,8 +12,20 @@ from fleetwarden.domain.image_versions import best_label
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
-__all__ = ["RETRY", "Choice", "Image", "Offer", "Repository", "Update", "UpdateState", "offer_key", "with_known_images"]
+__all__ = [
+    "RETRY",
+    "VERSION_LABEL",
+    "Choice",
+    "Image",
+    "Offer",
+    "Repository",
+    "Update",
+    "UpdateState",
+    "offer_key",
+    "with_known_images",
+]
 
+VERSION_LABEL = "version_label"  # in the evidence of an update's request: the label of its image
 LABELS_MAX = 20
 RETRY = "fleetwarden updates check"  # the command of an update whose attempt has changed nothing
 

@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.images import same_repository, same_tag, unpinned
+from fleetwarden.domain.rollouts.report import TAG_NOT_WRITTEN, TAG_WRITTEN
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES, NAMED_IMAGE
 
 __all__ = ["check_file_unchanged", "update_file"]
@@ -49,9 +50,9 @@ def _write(operation: Operation, old: Container | None, new: Container, job_imag
         file = write_tag(endpoint.compose, new, earlier if old is None else [old.version, *earlier])
     except NotWritten as reason:
         tags = " and ".join(dict.fromkeys(map(unpinned, (tag, *job_images))))
-        remedy = f"put {tags} into {', '.join(files_of(new))}, or docker compose up undoes it"
-        return f"its tag was not written, since {reason}: {remedy}"
-    return f"wrote {tag} into {file}" if file else ""
+        remedy = f"put {tags} into {reason.file or ', '.join(files_of(new))}, or docker compose up undoes it"
+        return f"{TAG_NOT_WRITTEN}, since {reason}: {remedy}"
+    return f"{TAG_WRITTEN}{tag} into {file}" if file else ""
 
 
 def _check_sole_user(operation: Operation, new: Container) -> None:

@@ -18,6 +18,7 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_tag, unpinned
+from fleetwarden.domain.rollouts.report import AFTER_WATCH
 from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
@@ -112,7 +113,7 @@ def outdated_file(service: Service, container: Container, declared: Declared, jo
         return ""
     files = ", ".join(files_of(container))
     tags = " and ".join(map(unpinned, (container.version, *job_images)))
-    return f"once it has passed its watch, put {tags} into {files}, or docker compose up undoes it"
+    return f"{AFTER_WATCH}put {tags} into {files}, or docker compose up undoes it"
 
 
 def outdated_pin(service: Service, left: Container, restored: Container) -> str:

@@ -148,7 +148,8 @@ def _approval(target: QuietTarget, entry: JournalEntry, notice: RoutedNotice) ->
     if not (is_repeated and _renews_expired(target, approval)):
         state, snapshot = target.records.condition(request.target), target.records.snapshot_of(request)
         text = messages.approval(approval, state, snapshot, target.zone, describe_needed(approval.needed))
-        target.send(notice, text, target.records.names(request.target))
+        names, notes = target.records.requested(request)
+        target.send(notice, replace(text, details=(*text.details, f"Notes: {notes}")) if notes else text, names)
     return True
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.state.names import version_names
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService
@@ -13,12 +15,12 @@ from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
 from fleetwarden.domain.quiet import messages
 from fleetwarden.domain.quiet.messages import FailedRelease, IncidentFacts
 from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.names import Names, short
+from fleetwarden.domain.rollouts.names import Names, names_of, short
 from fleetwarden.domain.rollouts.releases import History, Release
-from fleetwarden.domain.rollouts.report import warnings_of
+from fleetwarden.domain.rollouts.report import is_about_files, warnings_of
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
-from fleetwarden.domain.updates.changes import VersionChange, available_change, version_change
-from fleetwarden.domain.updates.model import Update
+from fleetwarden.domain.updates.changes import Result, VersionChange, available_change, recent_deploys, version_change
+from fleetwarden.domain.updates.model import VERSION_LABEL, Update, with_known_images
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Records"]
@@ -46,6 +48,19 @@ class Records:
         """Return the short names of a service's versions."""
         return version_names(self._tx, [service]).get(service, {})
 
+    def requested(self, request: ActionRequest) -> tuple[Names, str]:
+        """Return the names of the target's versions, and the link to the notes if the request is an update.
+
+        The request's own label counts, since the update's state is stored only after the request.
+        """
+        known, label = self.updates.get(request.target), request.evidence.facts.get(VERSION_LABEL)
+        if known is None or label is None:
+            return self.names(request.target), ""
+        version = str(request.params["version"])
+        update = with_known_images(replace(known, available=version, available_label=str(label)), known)
+        names = names_of(self._tx.releases.of(request.target), update.labels, [version])
+        return names, available_change(update, names).notes
+
     def condition(self, service: str) -> str:
         """Say whether a service serves. Return "" for a subject that is no observed service."""
         return messages.condition(service, self.faults.get(service), self._seen(service))
@@ -63,6 +78,12 @@ class Records:
         """Return the running and the available version."""
         names = version_names(self._tx, [update.service], present=True)
         return available_change(update, names.get(update.service, {}))
+
+    def is_undone(self, service: str, number: int) -> bool:
+        """Whether the service's release with this number has been rolled back."""
+        history = self._tx.releases.of(service)
+        results = {release.number: result for _, release, result in recent_deploys([history], len(history.releases))}
+        return results.get(number) in (Result.ROLLED_BACK, Result.UNDONE)
 
     def snapshot_of(self, request: ActionRequest) -> Release | None:
         """Return the release whose snapshot this request restores, if it restores one."""
@@ -124,4 +145,5 @@ class Records:
             for release in (own, *rollbacks):
                 rollout = self._tx.outbox.get(release.action_seq).rollout if release.action_seq else None
                 for note in warnings_of(rollout):
-                    yield note if member is history else f"{member.service}: {note}"
+                    if release is not own or not is_about_files(note):  # no file should name a failed version
+                        yield note if member is history else f"{member.service}: {note}"

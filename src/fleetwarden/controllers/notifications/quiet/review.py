@@ -126,7 +126,7 @@ def _stops(target: QuietTarget, deadline: Micros) -> None:
 
 
 def _report(target: QuietTarget) -> None:
-    """Send the report if it is due, without the offers that have been taken or withdrawn meanwhile."""
+    """Send the report if it is due, without the offers that have ended and the updates that were undone meanwhile."""
     if not target.agenda.lines:
         return
     updates = target.records.updates
@@ -138,6 +138,7 @@ def _report(target: QuietTarget) -> None:
         return
     offered = {each.service for each in updates.values() if each.state in OFFERED and each.choice is None}
     lines = [line for line in target.agenda.lines if not line.image or line.service in offered]
+    lines = [line for line in lines if not (line.release and target.records.is_undone(line.service, line.release))]
     if lines:
         fields = Fields(kind=NoticeKind.ACTION)
         if any(line.topic in (Topic.UPDATED, Topic.AVAILABLE, Topic.HELD) for line in lines):

@@ -43,7 +43,11 @@ _LATEST: dict[tuple[str, ...], str] = {}  # by service: the version to write, so
 
 
 class NotWritten(Exception):
-    """The files are as they were. The message says why."""
+    """The files are as they were. The message says why. `file` is the one that supplies the tag, if that is known."""
+
+    def __init__(self, reason: str, file: str = "") -> None:
+        super().__init__(reason)
+        self.file = file
 
 
 class _TooSlow(NotWritten):
@@ -119,7 +123,7 @@ def _write(compose: ComposeFiles, container: Container, replaceable: Collection[
         if result is None:
             problem = "docker compose config could not check the edit"
         elif image_named(result, service) == new:
-            raise NotWritten("something else in the project uses the same value")
+            raise NotWritten("something else in the project uses the same value", edit.file)
     raise NotWritten(problem)
 
 
@@ -160,7 +164,7 @@ def _confirm(edit: Edit, result: Mapping[str, Any] | None, expected: Mapping[str
         _replace(edit.file, edit.after, original)
     if result is None:
         raise NotWritten("docker compose config could not check the edit")
-    raise NotWritten("something else in the project reads the same file, such as an env_file")
+    raise NotWritten("something else in the project reads the same file, such as an env_file", edit.file)
 
 
 @contextmanager
