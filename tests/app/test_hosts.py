@@ -13,6 +13,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.lifecycles import OutboxState, Phase
+from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, Storms
 from fleetwarden.domain.rollouts.releases import History, Origin, Release
 from fleetwarden.ports.pages import Page
 from fleetwarden.testing import FakeSubstrate
@@ -146,6 +147,16 @@ def test_a_repair_that_its_host_refuses_is_not_proposed_again_until_the_policies
     fleet.restart("h2")
     fleet.tick("host_observer", "fleet_reconciler", "action_executor")
     assert fleet.fakes["h2"].instances("two") == {0: True}
+
+
+def test_the_storm_of_one_host_leaves_the_repairs_of_another(fleet):
+    store = fleet.planes["h1"].store
+    breaker = Breaker(since=store.read(lambda tx: tx.now()), unhealthy=3, total=4, threshold=3, host="h2")
+    store.transact("storms", lambda tx: tx.facts.put("storms", Storms(open={FLEET: breaker}).document()))
+    fleet.fakes["h1"].crash("one", 0)
+    fleet.fakes["h2"].crash("two", 0)
+    fleet.tick("host_observer", "fleet_reconciler", "action_executor")
+    assert [each.request.target for each in store.read(lambda tx: tx.outbox.list(Page()))] == ["one"]
 
 
 def test_the_error_of_another_hosts_engine_is_shown(fleet):

@@ -84,13 +84,15 @@ def test_a_denial_names_rule_budget_evidence_and_remedy() -> None:
         "  evidence  clumsy#0 is down; seen by: process; at 14:00:00",
         "It would be allowed if: the time is after 14:20:07; or a person asks (fleetwarden approvals grant A-17).",
         "Last action X-91, restarted 12 s ago:  fleetwarden executions show X-91",
+        "Help: fleetwarden docs backoff-or-rate-limit",
     ]
 
 
 def test_every_command_in_it_works_as_printed() -> None:
     told = lines_of(denied(), ".venv/bin/fleetwarden --config here")
-    assert told[-1].endswith(":  .venv/bin/fleetwarden --config here executions show X-91")
-    assert "(.venv/bin/fleetwarden --config here approvals grant A-17)" in told[-2]
+    assert told[-1] == "Help: .venv/bin/fleetwarden --config here docs backoff-or-rate-limit"
+    assert told[-2].endswith(":  .venv/bin/fleetwarden --config here executions show X-91")
+    assert "(.venv/bin/fleetwarden --config here approvals grant A-17)" in told[-3]
 
 
 def test_a_healed_service_shows_the_rule_numbers_and_evidence_that_healed_it() -> None:

@@ -96,7 +96,7 @@ def show_explanation(screen: Screen, body: core.Explanation, words: Words, names
     _conditions(screen, body, words, now)
     _follow(screen, body, words, now)
     if commands := help_commands(body.get("reason"), *(body.get("notes") or ())):
-        screen.line(f"Help: {commands}", indent=2)
+        screen.line(f"Help: {words(commands)}", indent=2)
 
 
 def _matching_rules(screen: Screen, body: core.Explanation) -> None:

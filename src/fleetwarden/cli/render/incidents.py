@@ -58,7 +58,7 @@ def show_incident(screen: Screen, incident: Item, now: datetime | None, words: C
         screen.line(f"{'':<14}{words(step['command'])}", indent=14)
     texts = (incident[field] for field in ("progress", "blocked_by", "cause", "title"))
     if incident["state"] == "open" and (commands := help_commands(*texts)):
-        screen.continued(f"{'Help':<12}", commands, indent=12)
+        screen.continued(f"{'Help':<12}", words(commands), indent=12)
     if output := incident["output"]:
         screen.line()
         screen.line(f"Last output of {output['service']}, replica {output['replica']}:")

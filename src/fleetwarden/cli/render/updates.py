@@ -42,7 +42,7 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
             "Source": not each.get("notes") and each["source_label"],
             "To retry" if retries else "Command": words(_command(each)),
             "Note": " quarantine clear " in each["command"] and SETTINGS_IN_RETRY,
-            "Help": help_commands(each["reason"]),
+            "Help": words(help_commands(each["reason"])),
         }
         for name, value in facts.items():
             if value:
