@@ -5,8 +5,9 @@ import time
 
 import pytest
 
+from tests.acceptance.cli.transcripts import Step
 from tests.acceptance.containers.test_from_labels import bare
-from tests.docker_rig import PROBE
+from tests.docker_rig import PROBE, ROOT, code_blocks
 from tests.histories.guarantees.soak.link import serving
 from tests.ntfy import ntfy
 from tests.registries import SERVES, login_file, real_registry
@@ -134,7 +135,8 @@ def test_a_week_sends_few_messages_and_only_the_outage_is_urgent(bare, rig, ntfy
     assert [title.startswith("home-mail is down") for title in urgent] == [True], shown
     assert [each["priority"] for each in phone if each["title"] == "4 updated"] == [2, 2, 2], shown
     [undone] = [each for each in phone if each["title"] == "home-shop is back up on 1.0, after 1.3 failed"]
-    assert "FATAL: cannot read its settings" in undone["message"]
+    [in_readme] = [block for block in code_blocks(ROOT / "README.md") if block[0] == undone["title"]]
+    assert Step("", in_readme[1:]).missing_from(undone["message"]) == []
     hooks = [body for _, body in webhook.accepted]
     assert all(set(body) == FIELDS_OF_0_4 for body in hooks)
     assert {body["kind"] for body in hooks} >= {"action", "incident", "rollout"}
