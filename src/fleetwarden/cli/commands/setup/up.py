@@ -11,6 +11,7 @@ import importlib
 import os
 import signal
 import sys
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
@@ -60,7 +61,7 @@ def up(
     ] = None,
 ) -> None:
     """Run the control plane in the foreground."""
-    _import_without_extras()
+    _import_without_extras(uses_docker=source is not None)
     if source is not None:
         from_labels.prepare(call, source)
     elif call.settings.generated:
@@ -74,13 +75,19 @@ def up(
     call.progress(f"the plane has ended{keep}{stops}")
 
 
-def _import_without_extras() -> None:
-    """Where they are installed, these libraries load terminal colours, a reloader and greenlets, all unused here."""
-    hidden = [name for name in ("rich", "watchfiles", "greenlet") if name not in sys.modules]
+def _import_without_extras(*, uses_docker: bool) -> None:
+    """Import libraries without the extras that they load where those are installed, since the plane uses none.
+
+    The extras are terminal colours, a reloader, greenlets, and the guessing of a response's encoding.
+    """
+    hidden = [name for name in ("rich", "watchfiles", "greenlet", "charset_normalizer") if name not in sys.modules]
     sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # None makes an import fail
     try:
         for library in ("structlog", "httpx2", "uvicorn"):
             importlib.import_module(library)
+        if uses_docker:  # a missing library is reported by its user
+            with suppress(ImportError), warnings.catch_warnings(action="ignore"):
+                importlib.import_module("requests")
     finally:
         for name in hidden:
             del sys.modules[name]
