@@ -88,8 +88,9 @@ def test_a_service_that_is_observed_alone_gets_a_new_list(passes, rig, monkeypat
 def fail(passes, rig):
     """Make `app` unhealthy, and wait for its event."""
     passes.settle()
+    passes.woken.clear()  # of the events of its start
     rig.docker("exec", "app", "touch", "/fail")
-    eventually(lambda: "app" in passes.woken)
+    eventually(lambda: rig.inspect(".State.Health.Status", "app") == ["unhealthy"] and "app" in passes.woken)
     passes.proxy.requests.clear()
 
 

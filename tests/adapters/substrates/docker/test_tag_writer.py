@@ -108,7 +108,8 @@ def test_any_other_file_is_left_as_it_is_with_a_warning(project, reason):
         prepare(project)
     original = project.contents()
     detail = project.act(Kind.DEPLOY, NEXT_IMAGE)
-    assert (reason in detail, f"put {NEXT_IMAGE} into {project.file}" in detail) == (True, True), detail
+    file = project.env if reason in ("uses the same value", "such as an env_file") else project.file
+    assert (reason in detail, f"put {NEXT_IMAGE} into {file}" in detail) == (True, True), detail
     assert project.contents() == original
 
 

@@ -205,7 +205,8 @@ def _is_told_otherwise(target: QuietTarget, entry: JournalEntry, *, gets_inciden
     watch = target.tx.watches.get(parse_id("V", str(entry.detail["watch"])))
     if watch.status is WatchStatus.FAILED:
         incident = target.told_incident(watch.service)
-        is_failed_fix = watch.changes_version and incident is not None and incident.opened_at < watch.started
+        is_release = watch.kind in (Kind.DEPLOY, Kind.ROLLBACK)
+        is_failed_fix = is_release and incident is not None and incident.opened_at < watch.started
         return gets_incidents and watch.kind != Kind.SCALE and not is_failed_fix
     if watch.status is WatchStatus.RUNNING:  # the release is slow to start
         return target.is_in_told_incident(watch.service)
