@@ -10,7 +10,7 @@ services:
     environment:
       FLEET_AUTO: ""               # heal,update: what runs unasked
       FLEET_NOTIFY: ""             # ntfy://HOST/TOPIC, or a notification URL of Watchtower
-      FLEET_NOTIFY_QUIET: "true"   # one message for each story, and one report for good updates
+      FLEET_NOTIFY_QUIET: "true"   # one message for each failure, and one report for good updates
       FLEET_WRITE_TAGS: "false"    # true: write new version tags into your files; remove :ro and add CHOWN below
       FLEET_PUBLIC_URL: ""         # https://THIS-HOST:8800, for the links in messages
       FLEET_HOST: fleetwarden      # this host's name, unique among your hosts; do not change it after the first start

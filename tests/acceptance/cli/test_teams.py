@@ -29,7 +29,7 @@ def configure(world: World, page: str) -> None:
 def tokens(world: World, text: str) -> dict[str, str]:
     """Make every token that a page makes; secrets by name."""
     made = {}
-    for line in re.findall(r"^ +fleetwarden (token create .*)$", text, re.MULTILINE):
+    for line in re.findall(r"^ +(?:\$ )?fleetwarden (token create .*)$", text, re.MULTILINE):
         words = line.split()
         made[words[2]] = str(world.json(*words)["secret"])
     return made
@@ -110,8 +110,8 @@ def test_the_page_about_two_teams_configures_them(world: World) -> None:
     text = (ROOT / "docs" / "how-to" / "two-teams.md").read_text(encoding="utf-8")
     people = tokens(world, text)
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 2)
-    assert as_(world, people["wendy"], "action", "propose", "restart", "db", "--reason", "x").code == 1
-    asked = as_(world, people["dora"], "action", "propose", "restart", "db", "--reason", "x")
+    assert as_(world, people["web-lead"], "action", "propose", "restart", "db", "--reason", "x").code == 1
+    asked = as_(world, people["dba-lead"], "action", "propose", "restart", "db", "--reason", "x")
     assert "A-1" in asked.out, asked
     assert "needs 2 of team dba" in world.run("approvals", "show", "A-1").out
 

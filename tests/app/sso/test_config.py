@@ -3,6 +3,7 @@
 import re
 import ssl
 import subprocess
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -115,8 +116,9 @@ def test_the_log_masks_an_oidc_token():
 
 
 def test_the_examples_of_the_manual_are_valid(tmp_path):
-    page = (Path(__file__).parents[3] / "docs/how-to/single-sign-on.md").read_text()
-    blocks = re.findall(r"```yaml\n((?:version|people|jobs):.*?)```", page, re.DOTALL)
+    folder = Path(__file__).parents[3] / "docs/how-to"
+    pages = (folder / "single-sign-on.md").read_text() + (folder / "sign-in-ci-jobs.md").read_text()
+    blocks = [textwrap.dedent(block) for block in re.findall(r"```yaml\n(.*?) *```", pages, re.DOTALL)]
     assert len(blocks) == 3
     assert errors(tmp_path, "".join(blocks).removeprefix("version: 1\n")) == []
 

@@ -297,7 +297,7 @@ class SignOnSettings(BaseModel):
         default=None,
         alias="FLEET_OIDC_AUDIENCE",
         description="Makes the CLI in GitHub Actions authenticate with [the job's OIDC token]"
-        "(../how-to/single-sign-on.md#ci-jobs) for this audience, unless a token is given.",
+        "(../how-to/sign-in-ci-jobs.md) for this audience, unless a token is given.",
     )
 
 
