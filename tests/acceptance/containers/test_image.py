@@ -10,8 +10,9 @@ import pytest
 import yaml
 
 from fleetwarden import __version__
-from tests.acceptance.cli.world import AUTO, eventually
+from tests.acceptance.cli.world import AUTO, Ran, eventually
 from tests.acceptance.containers.base_images import load_base_images
+from tests.acceptance.manual.transcripts import transcript
 from tests.architecture.test_deploy import base_images, compose, unit
 from tests.docker_rig import NEXT_IMAGE, ROOT, TOOLS, code_blocks
 
@@ -115,18 +116,22 @@ def test_make_dist_builds_an_image_and_a_chart_of_one_version(rig, tmp_path, kub
 
 def test_the_systemd_recipe_starts_a_plane_that_commands_can_find(rig):
     """No systemd runs here: the unit's command is started with its user, folders and environment."""
-    install, [check] = code_blocks(ROOT / "docs/how-to/run-under-systemd.md")
+    install = code_blocks(ROOT / "docs/how-to/run-under-systemd.md")[0]
     service = {key: " ".join(values) for key, values in unit().items()}
     start = """install -d -o {User} -m {StateDirectoryMode} /var/lib/{StateDirectory}; cd {WorkingDirectory}
         runuser -u {User} -- env {Environment} {ExecStart} >/journal 2>&1 &
         until grep -q Console /journal; do kill -0 $!; sleep 1; done""".format(**service)
     prepare = "fleetwarden init; rm -r /opt/fleetwarden /etc/fleetwarden; userdel fleetwarden"
-    script = [prepare, "unset FLEET_CONFIG FLEET_DATA_DIR", *install[:-1], start, check, "cat /journal"]
     checkout = [
         f"-v{ROOT / name}:/checkout/{name}:ro" for name in ("src", "deploy", "pyproject.toml", "README.md", "LICENSE")
     ]
-    output = rig.docker(
-        "run", "-u0", "-w/checkout", *checkout, "--entrypoint=bash", "fleetwarden:dev", "-ec", "\n".join(script)
-    )
-    assert "hello" in output
-    assert "fw_" not in output
+    host = rig.docker("run", "-du0", "-w/checkout", *checkout, "--entrypoint=sleep", "fleetwarden:dev", "900")
+
+    def shell(script):
+        return Ran(0, rig.docker("exec", host, "bash", "-ec", f"unset FLEET_CONFIG FLEET_DATA_DIR\n{script}"), "")
+
+    rig.docker("exec", host, "bash", "-ec", prepare)
+    shell("\n".join([*install[:-1], start]))
+    with transcript("docs/how-to/run-under-systemd.md", shell) as page:
+        page.run()
+    assert "fw_" not in shell("cat /journal").out

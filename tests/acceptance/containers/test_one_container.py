@@ -49,7 +49,8 @@ class Host:
         self.address = self.rig.docker("network", "inspect", "bridge", "-f", "{{(index .IPAM.Config 0).Subnet}}")
         self.url = f"https://{self.address.partition('.0/')[0]}.1:8800"
 
-    def install(self, projects):
+    def check_out(self, projects):
+        """Copy the source, and edit compose.yml as the README says."""
         self.checkout.mkdir()
         for name in ("src", "deploy", "docs"):
             shutil.copytree(ROOT / name, self.checkout / name, ignore=shutil.ignore_patterns("__pycache__"))
@@ -64,7 +65,6 @@ class Host:
             text, count = re.subn(rf"(?m)^( +){line.partition(':')[0]}:.*", rf"\1{edited}", text)
             assert count == 1, line
         (self.checkout / "compose.yml").write_text(text)
-        self.start()
 
     def start(self):
         self.rig.shell(START, self.checkout, DOCKER_SOCKET=self.rig.address.removeprefix("unix://"))
@@ -128,7 +128,8 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         subprocess.run(["chown", "-R", "1000:1000", projects], check=True)
         shop.pull_and_up(first)
         wiki = start_wiki(rig, tmp_path / "wiki")
-        host.install(projects)
+        host.check_out(projects)
+        host.start()
         shop.client = stack.enter_context(closing(Client(shop.port)))
 
         host.until(lambda: f"lacks the mount {tmp_path}/wiki:{tmp_path}/wiki:ro" in host.log())

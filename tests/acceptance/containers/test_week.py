@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from tests.acceptance.cli.transcripts import Step
 from tests.acceptance.containers.test_from_labels import bare
+from tests.acceptance.manual.transcripts import Step
 from tests.docker_rig import PROBE, ROOT, code_blocks
 from tests.histories.guarantees.soak.link import serving
 from tests.ntfy import ntfy

@@ -1,0 +1,1 @@
+from tests.acceptance.cli.conftest import world  # noqa: F401 (a fixture)
