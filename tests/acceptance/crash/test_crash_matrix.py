@@ -19,6 +19,8 @@ from tests.acceptance.crash.depth import FULL, KINDS, TWICE, on
 from tests.acceptance.crash.scenarios import ANYWHERE, SCENARIOS, Scenario, stage
 from tests.acceptance.crash.world import NeverCame, World
 
+POLLED = ("admit", "step_fence")  # repeated while the plane waits, so their count differs between runs
+
 
 class Case(NamedTuple):
     """A plane of that scenario on that database dies at `kill`."""
@@ -129,8 +131,8 @@ def test_a_plane_survives_a_kill_at_every_later_occurrence_of_a_step(
         try:
             world.run_on(stage(scenario, world), [*scenario.kills, place, None])
         except NeverCame:
-            # Each pass calls the gate again while a horizon runs out, and a busy machine fits in fewer passes.
-            if not place.startswith("admit.") or "admit.after#1" not in world.trace(world.runs):
+            step = place.partition(".")[0]
+            if step not in POLLED or f"{step}.after#1" not in world.trace(world.runs):
                 raise
         checked(world, scenario)
         world.close()
