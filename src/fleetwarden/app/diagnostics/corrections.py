@@ -732,9 +732,6 @@ CORRECTIONS = (
 )
 
 
-_NEW_STORE = "this store is new, so corrections matter only if your files were written for an earlier release"
-
-
 def examine_corrections(
     configuration: Configuration,
     signals: SignalsDocument,
@@ -756,4 +753,4 @@ def examine_corrections(
             more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
             change = f"before {correction.release}, {correction.wrong}; now {correction.right}"
             message = f"{correction.code} affects {', '.join(names[:NAMED_MAX])}{more}: {change}"
-            yield Finding(check="upgrade", level="ok", told=message, hint=None if since else _NEW_STORE)
+            yield Finding(check="upgrade", level="ok", told=message, new_store=since is None)

@@ -29,6 +29,7 @@ class Diagnosed(BaseModel):
     told: str
     hint: str | None
     service: str = ""  # with the check `release`
+    new_store: bool = False  # with the check `upgrade`
 
 
 class Diagnosis(BaseModel):

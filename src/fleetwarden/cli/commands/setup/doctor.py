@@ -69,18 +69,17 @@ def _of_plane(call: Call) -> list[dict[str, Any]]:
         return [{"check": "plane", "level": "error", "told": message, "hint": error.hint or None}]
 
 
-def _without_doubtful_corrections(findings: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Fold into one line the corrections whose hint says that they may not apply, as on a new installation."""
-    doubtful = [finding for finding in findings if finding["check"] == "upgrade" and finding["hint"]]
-    if not doubtful:
+def _fold_corrections(findings: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Show one line for the corrections on a new store, which most likely belongs to a new installation."""
+    others = [finding for finding in findings if not finding.get("new_store")]
+    if others == findings:
         return findings
-    told = f"{doubtful[0]['hint']}; doctor --json lists them"
-    summary = {"check": "corrections", "level": "ok", "told": told, "hint": None}
-    return [*(finding for finding in findings if finding not in doubtful), summary]
+    message = "they matter only if your files were written for an earlier release; doctor --json lists them"
+    return [*others, {"check": "corrections", "level": "ok", "told": message, "hint": None}]
 
 
 def _show(call: Call, findings: list[dict[str, Any]], errors: int, warnings: int) -> None:
-    findings = _without_doubtful_corrections(findings)
+    findings = _fold_corrections(findings)
     for finding in sorted(findings, key=lambda finding: ("error", "warning", "ok").index(finding["level"])):
         level = finding["level"]
         call.screen.line(f"{SIGNS[level]} {finding['check']}: {call.words(finding['told'])}", tone=TONES[level])
