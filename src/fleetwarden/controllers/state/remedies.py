@@ -25,7 +25,7 @@ from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["begin_remedy", "count_obstacle", "is_overtaken", "notify_of_renewal", "remedy_obstacle"]
+__all__ = ["alert_fires", "begin_remedy", "count_obstacle", "is_overtaken", "notify_of_renewal", "remedy_obstacle"]
 
 
 def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService | None) -> str | None:
@@ -33,7 +33,7 @@ def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: Obse
     remedy = remedy_of(request)
     if remedy is None:
         return None
-    if not _alert_fires(tx, remedy):
+    if not alert_fires(tx, remedy):
         return f"its alert no longer fires ({show_id('E', remedy.event)})"
     if service.desired is DesiredState.STOPPED or (seen is not None and seen.presence is not Presence.STARTED):
         return f"{service.name} is no longer running"
@@ -44,7 +44,8 @@ def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: Obse
     return None
 
 
-def _alert_fires(tx: Tx, remedy: Remedy) -> bool:
+def alert_fires(tx: Tx, remedy: Remedy) -> bool:
+    """Whether the alert that the remedy answers still fires."""
     try:
         return firing_with(tx, tx.events.get(remedy.event)) is not None
     except NotFound:  # retention has deleted the event
@@ -103,7 +104,7 @@ def notify_of_renewal(tx: Tx, approval: ActionApproval) -> None:
     """Report with the alert's severity that a granted remedy waits for a further approval."""
     request = approval.request
     remedy = remedy_of(request)
-    if remedy is None or not _alert_fires(tx, remedy):
+    if remedy is None or not alert_fires(tx, remedy):
         return
     stored = tx.events.get(remedy.event)
     alert = stored.event
@@ -165,7 +166,7 @@ def _fail_release(tx: Tx, record: OutboxRecord, remedy: Remedy) -> None:
     assert release is not None  # `remedy_obstacle` has found it
     if release.phase is not Phase.FAILED:
         alert = tx.events.get(remedy.event)
-        reason = f"the alert {alert.event.name} fires ({alert.id})"
+        reason = f"the alert {alert.event.name} fired ({alert.id})"
         # The watch needs no follow-up, since this action is its rollback.
         watch = replace(watch_of_release(tx, name, release, Source.PLAYBOOK), on_fail=OnFail.ESCALATE)
         end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.CHECK))

@@ -250,12 +250,18 @@ def approval(pending: ActionApproval, state: str, snapshot: Release | None, zone
     obstacle = obstacle.removeprefix("it always requires approval: ")
     restore = () if snapshot is None else _restore_warning(snapshot, zone)
     purpose = f"{request.asked_by} asks for it: {request.reason}" if request.is_manual else request.reason
-    event = "its release has failed" if request.source == Source.DEPLOY_WATCH and request.kind == Kind.ROLLBACK else ""
     return Text(
-        title=_titled(state or _condition_at(request), event, _question(request)),
+        title=_titled(state or _condition_at(request), _occasion(request), _question(request)),
         details=_sentences([purpose, *(restore or [obstacle]), approvers]),
         step="Approve or reject",
     )
+
+
+def _occasion(request: ActionRequest) -> str:
+    """Say what is wrong with the service of a request, or return "" if its state says it all."""
+    if request.is_remedy:
+        return "an alert fires"
+    return "its release has failed" if request.source == Source.DEPLOY_WATCH and request.kind == Kind.ROLLBACK else ""
 
 
 def _condition_at(request: ActionRequest) -> str:

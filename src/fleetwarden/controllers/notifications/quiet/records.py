@@ -8,10 +8,12 @@ from functools import cached_property
 from msgspec.structs import replace
 
 from fleetwarden.controllers.state.names import version_names
+from fleetwarden.controllers.state.remedies import alert_fires
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
 from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
+from fleetwarden.domain.playbooks.remedies import remedy_of
 from fleetwarden.domain.quiet import messages
 from fleetwarden.domain.quiet.messages import FailedRelease, IncidentFacts
 from fleetwarden.domain.rollouts.applications import application_of
@@ -84,6 +86,13 @@ class Records:
         history = self._tx.releases.of(service)
         results = {release.number: result for _, release, result in recent_deploys([history], len(history.releases))}
         return results.get(number) in (Result.ROLLED_BACK, Result.UNDONE)
+
+    def is_still_alerting(self, failed: Release) -> bool:
+        """Whether a playbook has rolled the release back for an alert that has not resolved since."""
+        if failed.rollback is None or failed.rollback.action_seq is None:
+            return False
+        remedy = remedy_of(self._tx.outbox.get(failed.rollback.action_seq).request)
+        return remedy is not None and alert_fires(self._tx, remedy)
 
     def snapshot_of(self, request: ActionRequest) -> Release | None:
         """Return the release whose snapshot this request restores, if it restores one."""

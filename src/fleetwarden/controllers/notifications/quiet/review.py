@@ -74,6 +74,8 @@ def _outcome(target: QuietTarget, story: Waiting, is_overdue: bool) -> bool:
     notice = target.notice(incident.subject, "error", fields)
     if incident.resolved_at is not None:
         facts = target.records.incident(incident)
+        if facts.failed is not None and target.records.is_still_alerting(facts.failed.release):
+            return False  # ready replicas show no recovery here, and the playbook pages if the alert lasts
         if facts.failed is not None or not _has_repair(target, incident):
             target.send(
                 replace(notice, severity="warning"),
