@@ -422,3 +422,13 @@ def test_a_deploy_awaits_a_slow_save_or_reports_that_it_was_cut_short(bench, rig
     succeeds(outcome := bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE, left_s=600))
     expected = ("", True) if declared or CONFIGURATION.engine == "podman" else ("saved", False)
     assert (rig.docker("exec", "app", "cat", "/data/log"), "was killed" in outcome.detail) == expected
+
+
+@pytest.mark.deep
+def test_a_failed_deploy_also_reports_that_it_killed_the_old_container(bench, rig):
+    options = ["--detach", "--name=app", "--network=none", "--volume=data:/data", "--stop-timeout=10"]
+    rig.docker("run", *options, IMAGE, "sh", "-c", 'test "$VERSION" = 1 && exec sleep 600')
+    service = bench.service(docker={"container": "app"})
+    eventually(lambda: bench.see(service).ready)
+    outcome = bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE, left_s=600)
+    assert (outcome.ok, "was killed" in outcome.detail) == (False, True), outcome

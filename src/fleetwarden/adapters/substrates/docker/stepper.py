@@ -607,6 +607,8 @@ class _Steps:
             output = excerpt(capture.tail(new).lines) if halt and halt.code == NOT_UP else ""
             if self._rollout.stopped and self._may_have_served(new):
                 self._endpoint.state.record_unproven_run(self._spec.selector, self._endpoint.clock.now())
+            if self._was_killed(old):
+                self.operation.note(_WAS_KILLED)
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job
             recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)
             if self._rollout.stopped:  # it starts with the others, once the data is restored
