@@ -13,8 +13,8 @@ from tests.architecture.test_style import PACKAGE, ROOT, modules, parsed
 
 VALUE = "VALUE"  # in place of what a message fills in
 IN_MANUAL = re.compile(
-    r"(?:^(?: {4}\s*(?:\$ )?(?:\.venv/bin/)?|\$ )fleetwarden (.*)|`fleetwarden ([^`]*)`)", re.MULTILINE
-)
+    r"(?:^(?: {4}\s*(?:\$ )?(?:\.venv/bin/)?|\$ )fleetwarden (?!\d)(.*)|`fleetwarden ([^`]*)`)", re.MULTILINE
+)  # the name before a version number is the banner in a transcript
 IN_MESSAGE = re.compile(r"(?:^|[`(>]|: |\b(?:run|see|with|or) )fleetwarden (?!does |failed )([a-z][^`);,<\n]*)")
 
 

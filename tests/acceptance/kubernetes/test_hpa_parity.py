@@ -129,7 +129,8 @@ def test_the_count_is_restored_after_every_sync(trial):
         for name in BOTH:
             trial.kube.patch({"spec": {"replicas": 2}}, name)
     trial.reach(4)
-    assert "and so does scaling up" in " ".join(trial.plane.run("history", "web", "--limit", "200").out.split())
+    history = " ".join(trial.plane.run("history", "web", "--limit", "200").out.split())
+    assert "so the service only scales up for now" in history
 
 
 def test_pods_that_all_lose_readiness_under_load_are_joined_by_more(trial):
