@@ -1,4 +1,4 @@
-"""What a quiet target receives about a playbook's rollback."""
+"""The messages to a quiet target about a playbook's rollback."""
 
 import pytest
 from msgspec.structs import replace
