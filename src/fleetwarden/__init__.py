@@ -2,6 +2,6 @@
 
 from fleetwarden import _compat
 
-__version__ = "0.5.0.dev0"
+__version__ = "0.6.0.dev0"
 
 _compat.install()

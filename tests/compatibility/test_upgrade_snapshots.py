@@ -1,49 +1,35 @@
-"""0.4.0 updates a container with a snapshot. Today's code finishes that update, and goes back to the snapshot."""
-
-import signal
-import sys
-from functools import partial
+"""A release updates a container with a snapshot. Today's code finishes that update, and goes back to the snapshot."""
 
 import pytest
 
 from tests.acceptance.containers.conftest import world  # noqa: F401 (a fixture)
 from tests.acceptance.containers.test_restores import with_subpaths, with_two_subpaths
 from tests.acceptance.containers.test_snapshots import AWAITS_GO, CONVERTS, FILES, notes  # noqa: F401 (a fixture)
-from tests.acceptance.containers.test_updates import registry  # noqa: F401 (a fixture)
-from tests.compatibility.releases import checkout
+from tests.acceptance.containers.test_updates import WATCH, registry  # noqa: F401 (a fixture)
+from tests.compatibility.handover import upgrade_from
 from tests.docker_rig import IMAGE
 from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
 
 # ruff: noqa: F811 - the fixtures above
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
-RELEASE = "0f54cea1"
+
+
+@pytest.fixture(params=[pytest.param("0f54cea1", marks=pytest.mark.deep), "661da4a9"])
+def release(request):
+    return request.param
 
 
 @pytest.fixture
-def upgrade(world, tmp_path_factory):
-    """Until this is called, the world's plane is that of the release."""
-    program = [sys.executable, "-c", "from fleetwarden import cli; cli.main()", "up"]
-    source = checkout(RELEASE, tmp_path_factory) / "src"
-    world.up = partial(world.start, program, until="Console ", PYTHONPATH=str(source))
-
-    def to_today(*, killed=False):
-        assert "size_bytes" not in str(world.ask("/services/shop-web/snapshots"))
-        if killed:  # a plane that is asked to stop first waits for its rollout
-            world.planes[-1].ends(signal.SIGKILL)
-        else:
-            assert world.planes[-1].ends(signal.SIGTERM) == 0
-        del world.up
-        world.up()
-
-    return to_today
+def upgrade(world, release, tmp_path_factory):
+    return upgrade_from(release, world, tmp_path_factory)
 
 
 def await_verdict(world):
     wait_for(lambda: world.ask("/services/shop-web/rollout")["done"], lambda: world.run("status").out)
 
 
-def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(world, notes, upgrade):
+def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(world, notes, upgrade, release):
     before = notes.up()
     notes.push(f"echo 4 >>/data/db/rows; {SERVES}")
     assert notes.ended("deploy") == ["succeeded"]
@@ -54,8 +40,10 @@ def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(wor
 
     aside, _, first = copies = notes.copies()
     assert [(each["complete"], each["size_bytes"] > 0) for each in copies] == [(True, True)] * 3
-    assert [each["unique_writes"] for each in copies] == [True, False, False]
-    assert aside["id"] in world.run("doctor").out
+    assert [each["replaced"] for each in copies] == [True, False, False]
+    if release == "0f54cea1":  # it did not record whether the failed release had taken writes
+        assert [each["unique_writes"] for each in copies] == [True, False, False]
+        assert aside["id"] in world.run("doctor").out
     assert (ran := world.run("snapshots", "restore", "shop-web", first["id"], "--wait")).code == 0, ran
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
@@ -75,6 +63,7 @@ def test_its_failing_update_is_rolled_back_with_the_data(world, rig, notes, upgr
 
 
 @with_subpaths
+@pytest.mark.parametrize("release", ["0f54cea1"])
 def test_its_snapshot_of_two_subpaths_restores_the_one_that_it_holds_and_names_the_other(world, rig, notes, upgrade):
     notes.up(["/db", "/config"], volumes=with_two_subpaths(rig))
     notes.push(f"echo later | tee /db/file /config/file; {SERVES}")
@@ -96,7 +85,7 @@ def with_held_cp(rig, argument):
     rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/held-cp")
     rig.docker("rm", "slow")
     entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
-    return entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}}}
+    return entry | {"watch": WATCH | {"window_s": 15}, "rollout": {"snapshot": {"paths": ["/data"], "image": image}}}
 
 
 def held_copier(world, rig, task):
@@ -117,8 +106,10 @@ def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_sna
 
     rig.docker("exec", "--detach", copier, "touch", "/tmp/go")
     assert (notes.ended("deploy"), notes.running()) == (["succeeded"], {"shop-web-1": "2"})
+    await_verdict(world)
     [copy] = notes.copies()
-    assert (copy["complete"], notes.on_data(FILES.replace("/data", "/data/1"), copy["volume"])) == (True, before)
+    assert (ran := world.run("snapshots", "restore", "shop-web", copy["id"], "--wait")).code == 0, ran
+    assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
 
 def test_an_upgrade_in_the_middle_of_a_restore_finishes_it(world, rig, notes, upgrade):

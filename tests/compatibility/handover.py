@@ -1,0 +1,25 @@
+"""Runs a release's plane in a test's world, and then replaces that plane with today's."""
+
+import signal
+import sys
+from functools import partial
+
+from tests.compatibility.releases import RELEASES, checkout
+
+
+def upgrade_from(release, world, tmp_path_factory):
+    """Until the returned function is called, `world.up` starts the release's plane."""
+    program = [sys.executable, "-c", "from fleetwarden import cli; cli.main()", "up"]
+    source = checkout(release, tmp_path_factory) / "src"
+    world.up = partial(world.start, program, until="Console ", PYTHONPATH=str(source))
+
+    def to_today(*, killed=False):
+        assert f"fleetwarden {RELEASES[release]}" in world.planes[-1].text
+        if killed:  # a plane that is asked to stop first waits for its rollout
+            world.planes[-1].ends(signal.SIGKILL)
+        else:
+            assert world.planes[-1].ends(signal.SIGTERM) == 0
+        del world.up
+        world.up()
+
+    return to_today
