@@ -16,7 +16,6 @@ import psutil
 import pytest
 
 from fleetwarden.controllers.runtime import rest
-from tests.compatibility.releases import RELEASES, ROOT, checkout
 
 IDLE_S = 15.0  # a multiple of the reconciler's interval
 KILLS = 5
@@ -129,33 +128,6 @@ def test_real_processes(figures, tmp_path, size):
     for name, value in ours.items():
         row = {"Measure": name, "Processes": size, "fleetwarden": value, "supervisord": peer[name]}
         figures("Real processes", row | {"Ratio": value / peer[name]})
-
-
-def _from(source):
-    return lambda *given: ["env", f"PYTHONPATH={source}", *fleetwarden(*given)]
-
-
-@pytest.mark.parametrize("size", [20, 200])
-def test_beside_the_last_release(figures, tmp_path, tmp_path_factory, size):
-    """Both planes run at once and their repairs alternate, so that they share the machine's noise."""
-    commit, release = list(RELEASES.items())[-1]
-    sources = {"today": ROOT / "src", release: checkout(commit, tmp_path_factory) / "src"}
-    with contextlib.ExitStack() as stack:
-        fleets = [
-            stack.enter_context(contextlib.closing(Supervised(_from(source), tmp_path / name, size)))
-            for name, source in sources.items()
-        ]
-        for fleet in fleets:
-            fleet.wait_for_starts(size, 0.02)
-            fleet.wait_until_quiet(WATCH_S + rest.AFTER_S)
-        before = [fleet.cpu_s() for fleet in fleets]
-        time.sleep(4 * IDLE_S)
-        idle = [100 * (fleet.cpu_s() - was) / (4 * IDLE_S) for fleet, was in zip(fleets, before, strict=True)]
-        rounds = [[fleet.repair_ms(index) for fleet in fleets] for index in range(min(size, 40))]
-    repairs = map(statistics.median, zip(*rounds, strict=True))
-    for name, (ours, peer) in {"Idle, % of a core": idle, "Repair, ms": repairs}.items():
-        row = {"Measure": name, "Processes": size, "fleetwarden": ours, release: peer, "Ratio": ours / peer}
-        figures("Beside the last release", row)
 
 
 def test_a_repair_during_a_wave_of_deploys(figures, tmp_path):

@@ -11,13 +11,10 @@ from __future__ import annotations
 import os
 import socket
 import sqlite3
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
-from statistics import median
 from sys import getswitchinterval, setswitchinterval
 from time import perf_counter, process_time, sleep
 from typing import Any, NamedTuple
@@ -32,12 +29,10 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import a_fleet, a_policy, a_service
-from tests.compatibility.releases import RELEASES, ROOT, checkout
 from tests.controllers.conftest import EXECUTOR, Bench
 
 WORKERS = 8
 LIST_MAX = 250
-ROUNDS = 5
 SECTION = "Action throughput"
 
 
@@ -166,26 +161,6 @@ def test_actions_beside_dbos(figures, monkeypatch: pytest.MonkeyPatch, tmp_path:
     for name, rate in rates.items():
         ratios = {"Ratio to DBOS": rate.per_s / default.per_s, "With WAL": rate.per_s / wal.per_s}
         figures(SECTION, {"Run": name, "Count": count, "Per second": rate.per_s, "CPU ms each": rate.cpu_ms, **ratios})
-
-
-def rate_in(tree: Path, url: str, count: int, submit: str) -> float:
-    """In a process of its own, with the source and the benchmark of that tree."""
-    program = f"from benchmarks.test_throughput import *; print(actions({url!r}, {count}, {submit}).per_s)"
-    environment = os.environ | {"PYTHONPATH": f"{tree / 'src'}{os.pathsep}{tree}"}
-    done = subprocess.run([sys.executable, "-c", program], cwd=tree, env=environment, capture_output=True, check=True)
-    return float(done.stdout.splitlines()[-1])
-
-
-@pytest.mark.parametrize("count", [100, 600])
-def test_actions_beside_the_last_release(figures, tmp_path: Path, tmp_path_factory, count: int) -> None:
-    commit, release = list(RELEASES.items())[-1]
-    trees = ROOT, checkout(commit, tmp_path_factory, "tests", "benchmarks", "scripts")
-    for name, submit in {"Requests in lists": "in_lists", "Single requests": "singly"}.items():
-        files = (f"sqlite:///{tmp_path}/{submit}-{number}.db" for number in range(2 * ROUNDS))
-        rounds = [[rate_in(tree, next(files), count, submit) for tree in trees] for _ in range(ROUNDS)]
-        ours, peer = map(median, zip(*rounds, strict=True))
-        row = {"Run": name, "Count": count, "Per second": ours, release: peer, "Ratio": ours / peer}
-        figures("Beside the last release", row)
 
 
 @pytest.mark.parametrize("store", ["SQLite", pytest.param("PostgreSQL", marks=pytest.mark.needs("postgresql"))])

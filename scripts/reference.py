@@ -1,4 +1,4 @@
-"""Generate the references of commands, routes, settings, blocks and corrections from the code (`make docs`).
+"""Generate the references of commands, routes, settings and blocks from the code (`make docs`).
 
 Only the part of each page below the marker is generated.
 """
@@ -14,8 +14,6 @@ import typer.main
 from fastapi.routing import APIRoute
 from pydantic.fields import FieldInfo
 
-from fleetwarden.app.diagnostics.corrections import CORRECTIONS
-from fleetwarden.app.diagnostics.upgrades import release_number
 from fleetwarden.app.settings import Settings
 from fleetwarden.cli import app
 from fleetwarden.cli.application import OTHERS, SECTIONS
@@ -149,14 +147,6 @@ def causes() -> Iterator[str]:
         yield _row(outcome, ", ".join(grouped[disposition]))
 
 
-def corrections() -> Iterator[str]:
-    """The newest release first, and by code within a release."""
-    by_code = sorted(CORRECTIONS, key=lambda each: each.code)
-    yield "\n| Code | Since | Before | Now | What you can do |\n|---|---|---|---|---|"
-    for each in sorted(by_code, key=lambda each: release_number(each.release), reverse=True):
-        yield _row(f"`{each.code}`", each.release, each.wrong, each.right, each.advice)
-
-
 def pages() -> Iterator[tuple[Path, str]]:
     """Each generated page and its up-to-date text."""
     for name, lines in (
@@ -164,7 +154,6 @@ def pages() -> Iterator[tuple[Path, str]]:
         ("http.md", routes()),
         ("settings.md", settings()),
         ("blocks.md", causes()),
-        ("corrections.md", corrections()),
     ):
         path = REFERENCE / name
         introduction, _ = path.read_text(encoding="utf-8").split(MARKER)

@@ -5,7 +5,6 @@ from contextlib import closing
 
 import pytest
 
-from fleetwarden.app.diagnostics.corrections import examine_corrections
 from tests.app.lone_crash import LoneCrash
 
 
@@ -44,15 +43,3 @@ def test_a_crash_makes_about_as_many_calls_in_a_large_fleet_as_in_a_small_one(tm
             return calls(fleet.crash, "s2")
 
     assert cost(1_000) < 1.1 * cost(100)
-
-
-def test_the_corrections_in_doctor_grow_linearly_with_a_rule_for_each_service(tmp_path):
-    def cost(size):
-        rules = "".join(f"  - {{target: s{number}, caller: ci, tier: auto}}\n" for number in range(size))
-        with closing(LoneCrash(tmp_path / str(size), size, policy=f"version: 1\nrules:\n{rules}")) as fleet:
-            configuration = fleet.plane.configuration.current()
-            assert len(configuration.policy.rules) == size
-            signals = fleet.plane.autoscaling.sources.document()
-            return calls(list, examine_corrections(configuration, signals, {}, None, lambda: False))
-
-    assert cost(400) < 4.2 * cost(100)

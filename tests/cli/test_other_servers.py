@@ -1,16 +1,12 @@
 """Every command that contacts a server which is not a plane fails and says so."""
 
-import json
 import re
-from pathlib import Path
 
 import pytest
 import typer.main
 
 from fleetwarden.cli import app
-from fleetwarden.cli.responses import required_fields
 from tests.cli.test_client import plane  # noqa: F401 -- a fixture
-from tests.compatibility.releases import RELEASES
 
 # These start a server or a simulation of their own, or ask a plane only in addition to their local work.
 LOCAL = re.compile(
@@ -60,18 +56,3 @@ def test_records_of_another_shape_are_reported(shell, plane):  # noqa: F811
     plane.answers(200, {"items": [{"title": "a book"}], "next": None})
     ran = shell("token", "list", "--url", plane.url, "--token", "t")
     assert (ran.code, "is not a fleetwarden plane" in ran.err) == (1, True)
-
-
-@pytest.mark.parametrize("release", RELEASES)
-def test_every_release_sends_the_fields_that_identify_a_plane(release):
-    surface = json.loads((Path(__file__).parents[1] / "compatibility" / f"{release}.json").read_text())
-    checked = 0
-    for key in surface:
-        if route := re.fullmatch(r"http (\w+) /api/fleet(\S+) > 20[012]", key):
-            if route[2].startswith(("/gate/", "/policy/overrides/")) or route[2].endswith(
-                "/markdown"
-            ):  # no command calls these
-                continue
-            assert [name for name in required_fields(*route.groups()) if f"{key} > {name}" not in surface] == [], key
-            checked += 1
-    assert checked > 60

@@ -7,7 +7,7 @@ Deployments and tests can inject every part.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-import fleetwarden
 from fleetwarden.adapters.deadlines import DeadlineActuator, DeadlineObserver
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
@@ -37,23 +36,19 @@ from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_own_name, require_shardable
-from fleetwarden.app.config.check import sends_to_pager
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
-from fleetwarden.app.diagnostics.checks import Diagnosis, Finding
-from fleetwarden.app.diagnostics.corrections import examine_corrections
+from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.diagnostics.generated import variable_warnings
 from fleetwarden.app.diagnostics.outgoing import examine_deliveries, examine_updates
 from fleetwarden.app.diagnostics.overrides import examine_overrides
 from fleetwarden.app.diagnostics.sso import examine_running
-from fleetwarden.app.diagnostics.upgrades import note_release
 from fleetwarden.app.fleet.circuit_breaker import condition_of
 from fleetwarden.app.fleet.explain import Explainer
 from fleetwarden.app.fleet.handover import HandoverOperations
 from fleetwarden.app.fleet.logs import ReplicaLogs
 from fleetwarden.app.fleet.overrides import OverrideOperations
-from fleetwarden.app.fleet.pass_names import pass_names
 from fleetwarden.app.fleet.plan import PlanOperations
 from fleetwarden.app.fleet.replicas import Replicas
 from fleetwarden.app.fleet.shutdown import FleetShutdown
@@ -175,7 +170,6 @@ class Plane:
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
-        self._upgraded_from = note_release(self.store, fleetwarden.__version__)
         self._fleet_id = fleet_id(settings, self.store, self.ids)
         self._substrates = built = substrates.Substrates(settings, self.clock, self._fleet_id, self._ended)
         if self.neighbours is not None and built.observers:
@@ -666,7 +660,6 @@ class Plane:
                 *examine_overrides(tx, self.configuration.current()),
                 *examine_updates(tx),
                 *examine_deliveries(tx, self.messages.failed_tests()),
-                *self._corrections(),
             ],
             store_failure=self.remedies.monitoring.store_failure,
         )
@@ -750,7 +743,7 @@ class Plane:
 
         `fleet_event_triage` is an alias of `worker`. Raises NotFound for a pass that this plane does not run.
         """
-        return self.loop.tick("worker" if name == TRIAGE else pass_names(self.loop.states).get(name, name))
+        return self.loop.tick("worker" if name == TRIAGE else name)
 
     def start(self) -> None:
         """Run everything on threads."""
@@ -779,14 +772,6 @@ class Plane:
                     self.store.transact("take_over", lambda tx: take_over_from(tx, dead, in_process))
         except OSError as error:
             log.warning("liveness lock unavailable: recovery after a crash waits for deadlines", error=str(error))
-
-    def _corrections(self) -> Iterator[Finding]:
-        """Files that meet a new store may have been written for any release, unless the plane has generated them."""
-        if self._upgraded_from is None and self.settings.generated:
-            return iter(())
-        signals, seen = self.autoscaling.sources.document(), self.sightings.last()
-        has_pager = partial(sends_to_pager, self.settings.config_dir)
-        return examine_corrections(self.configuration.current(), signals, seen, self._upgraded_from, has_pager)
 
     def stop(self, timeout_s: float = 30.0) -> bool:
         """Shut down gracefully: drain passes and calls, release leases and close. Services keep running.

@@ -6,7 +6,6 @@ unchanged. Opening an up-to-date database takes one query and does not import Al
 
 from __future__ import annotations
 
-import json
 import sqlite3
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
@@ -15,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex, CreateTable
 
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.store.schema import METADATA, REVISIONS, VERSION_TABLE, facts, version_table
+from fleetwarden.store.schema import METADATA, REVISIONS, VERSION_TABLE, version_table
 from fleetwarden.store.sql.statements import POSTGRESQL, SQLITE
 
 if TYPE_CHECKING:
@@ -25,7 +24,6 @@ if TYPE_CHECKING:
 
 __all__ = [
     "HEAD",
-    "MIGRATED_FROM",
     "creation",
     "ensure_postgresql",
     "ensure_sqlite",
@@ -36,7 +34,6 @@ __all__ = [
 ]
 
 HEAD = REVISIONS[-1]
-MIGRATED_FROM = "migrated_from"  # a fact: the schema before the last migration
 _READ_REVISION = f"SELECT version_num FROM {VERSION_TABLE}"  # noqa: S608 -- a constant of ours
 _WRITE_REVISION = f"INSERT INTO {VERSION_TABLE} (version_num) VALUES ('{HEAD}')"  # noqa: S608 -- as above
 _MIGRATION_LOCK = 0x666C_6565_7400  # advisory lock key, chosen to avoid collisions
@@ -131,10 +128,7 @@ def refuse_if_unknown(revision: str, where: str) -> None:
 
 
 def migrate(dialect: str, connect: Callable[[], Any], *, to: str = "head") -> None:
-    """Run Alembic's migrations up to a revision, all in one transaction, on a connection of the driver.
-
-    An upgrade to the newest revision keeps the earlier one as a fact.
-    """
+    """Run Alembic's migrations up to a revision, all in one transaction, on a connection of the driver."""
     from alembic import command
     from alembic.config import Config
 
@@ -146,11 +140,6 @@ def migrate(dialect: str, connect: Callable[[], Any], *, to: str = "head") -> No
     config.set_main_option("path_separator", "os")
     with engine.begin() as connection:
         config.attributes["connection"] = connection
-        has_schema = sa.inspect(connection).has_table(VERSION_TABLE)
-        came_from = connection.scalar(sa.text(_READ_REVISION)) if has_schema else None
         command.upgrade(config, to)
-        if came_from is not None and to == "head":
-            connection.execute(facts.delete().where(facts.c.name == MIGRATED_FROM))
-            connection.execute(facts.insert().values(name=MIGRATED_FROM, value=json.dumps(came_from), at=0))
     if engine.dialect.name != "sqlite":
         engine.dispose()

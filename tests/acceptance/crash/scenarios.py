@@ -25,7 +25,6 @@ ASKING = "version: 1\noptions: {approval_expires_s: 600}\n"  # the built-in poli
 ANYWHERE = frozenset(
     {
         "fleet_id",
-        "note_release",
         "releases",
         "host",
         "acquire_lease",
@@ -234,7 +233,7 @@ SCENARIOS = (
         name="first start",
         steps=_first_start,
         declared={"shop": 2, "queue": 1},
-        passes=("fleet_id", "note_release", "acquire_lease", *CALLED, *SPAWNED, "emptied_removed", "release_lease"),
+        passes=("fleet_id", "acquire_lease", *CALLED, *SPAWNED, "emptied_removed", "release_lease"),
         expects={"succeeded": 2},
     ),
     Scenario(

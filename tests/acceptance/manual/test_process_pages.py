@@ -183,7 +183,6 @@ def test_single_sign_on(world):
         )
         start(world, "web", "worker")
         page.run()
-        assert "upgrade:" not in world.run("doctor").out  # a new installation
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")

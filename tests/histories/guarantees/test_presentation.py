@@ -436,10 +436,3 @@ def test_doctor_does_not_advise_keeping_a_release_between_its_crashes(monkeypatc
         assert ("stayed healthy" in shown, "failed repeatedly" in shown) == (False, run_s == 60), shown
         if restart_policy and run_s == 60:
             assert message(world, "crash loop")["output"] == "panic: no lease"
-
-
-def test_doctor_names_the_service_that_is_down_only_since_a_lost_network_counts():
-    with SimulatedWorld(single(COMPOSE, replace(WEB, needs="db"))) as world:
-        world.start().begin(Event(0, "disconnect", "web", 900))
-        message(world, "Reconnect its network")
-        assert "lost_network affects web: " in str(world.get("/doctor")["findings"])

@@ -6,7 +6,6 @@ It reads only files and uses the plane's own parsers, so a file that passes here
 from __future__ import annotations
 
 from collections.abc import Sequence, Sized
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -31,7 +30,6 @@ __all__ = [
     "check_playbooks",
     "check_policy",
     "notify_warnings",
-    "sends_to_pager",
 ]
 
 UNREAD_MAX = 20  # registry findings reported alongside a policy's
@@ -140,22 +138,6 @@ def notify_warnings(document: NotifyDocument, folder: Path, fleet: Fleet) -> lis
         if target.plugin and target.plugin not in discovery.installed(discovery.NOTIFIERS):
             found.append(f"{NOTIFY}:{target.line}  target {name}: no notifier {target.plugin!r} is installed")
     return found
-
-
-def sends_to_pager(folder: Path) -> bool:
-    """Whether a target of `notify.yml` is a paging service."""
-    from fleetwarden.adapters.notifications.apprise_channel import AppriseService
-    from fleetwarden.adapters.notifications.channel import destination
-
-    for target in NotifyFile(folder, log_problems=False).current().targets.values():
-        with suppress(Misconfigured):  # `check_notify` reports it
-            if (
-                not target.plugin
-                and isinstance(parsed := destination(folder, target), AppriseService)
-                and parsed.is_pager
-            ):
-                return True
-    return False
 
 
 def _absent(target: Target, folder: Path) -> list[str]:

@@ -56,7 +56,6 @@ class Finding(Record):
     told: str
     hint: str = ""
     service: str = ""  # that is failing, or whose release has failed
-    new_store: bool = False  # of a correction: the plane may never have run the release that it corrects
 
 
 def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
@@ -65,7 +64,6 @@ def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
         "findings": [
             {"check": finding.check, "level": finding.level, "told": finding.told, "hint": finding.hint or None}
             | ({"service": finding.service} if finding.service else {})
-            | ({"new_store": True} if finding.new_store else {})
             for finding in findings
         ],
         "errors": sum(1 for finding in findings if finding.level == "error"),

@@ -20,7 +20,6 @@ from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.app.fleet.health_warnings import health_warnings
-from fleetwarden.app.fleet.pass_names import pass_names
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
@@ -491,7 +490,7 @@ class FleetViews:
             "health": HealthStatus.UNAVAILABLE if stale else health.status,
             "policy": self._policy(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
-            "controllers": {name: self._tick(self._ticks[own]) for name, own in pass_names(self._ticks).items()},
+            "controllers": {name: self._tick(state) for name, state in self._ticks.items()},
             "shards": None if shards is None else {"count": shards.count, "planes": shards.placement()},
             "config_dir": self.facts.config_dir,
             "data_dir": self.facts.data_dir,

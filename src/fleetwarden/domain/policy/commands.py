@@ -28,7 +28,6 @@ __all__ = [
     "SET_FREEZE",
     "Command",
     "Pin",
-    "addresses_operators",
     "clear_commands",
     "command_request",
     "decide_command",
@@ -213,7 +212,7 @@ def _refusing_rule(policy: Policy, overrides: Sequence[Rule], command: Command, 
         refusing = [rule for rule in own if rule.tier is Tier.FORBIDDEN]
     elif command.pin is Pin.NONE:
         general = (*ranked(rule for rule in overrides if rule.matches(request)), *policy.index.matching(request))
-        first = next(filter(addresses_operators, general), None) if deciding and _restricts(deciding) else None
+        first = next(filter(_addresses_operators, general), None) if deciding and _restricts(deciding) else None
         refusing += [rule for rule in (first, *finals) if rule and _refuses(rule, command)]
     return max(refusing, key=lambda each: STRICTNESS[each.tier], default=None)
 
@@ -239,7 +238,7 @@ def _denied_override(
     return _denied(direct, f"{command.kind} on {command.target} is not automatic for an operator: {direct.reason}")
 
 
-def addresses_operators(rule: Rule) -> bool:
+def _addresses_operators(rule: Rule) -> bool:
     """Whether a general rule is written for operators or for commands, and so for nothing that a controller does."""
     return not rule.per_caller and (rule.source == Source.OPERATOR or _names_commands(rule))
 
@@ -253,7 +252,7 @@ def _refuses(rule: Rule, command: Command) -> bool:
     """Operators whose deploys need approval still steer them, and those who may do nothing can still freeze."""
     if _names_commands(rule):
         return _restricts(rule)
-    return addresses_operators(rule) and rule.tier is Tier.FORBIDDEN and command.kind != SET_FREEZE
+    return _addresses_operators(rule) and rule.tier is Tier.FORBIDDEN and command.kind != SET_FREEZE
 
 
 def _restricts(rule: Rule) -> bool:

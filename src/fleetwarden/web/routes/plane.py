@@ -29,7 +29,6 @@ class Diagnosed(BaseModel):
     told: str
     hint: str | None
     service: str = ""  # with the check `release`
-    new_store: bool = False  # with the check `upgrade`
 
 
 class Diagnosis(BaseModel):

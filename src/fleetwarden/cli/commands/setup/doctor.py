@@ -69,24 +69,12 @@ def _of_plane(call: Call) -> list[dict[str, Any]]:
         return [{"check": "plane", "level": "error", "told": message, "hint": error.hint or None}]
 
 
-def _fold_corrections(findings: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Show one line for the corrections on a new store, which most likely belongs to a new installation."""
-    others = [finding for finding in findings if not finding.get("new_store")]
-    if others == findings:
-        return findings
-    message = "they matter only if your files were written for an earlier release; doctor --json lists them"
-    return [*others, {"check": "corrections", "level": "ok", "told": message, "hint": None}]
-
-
 def _show(call: Call, findings: list[dict[str, Any]], errors: int, warnings: int) -> None:
-    findings = _fold_corrections(findings)
     for finding in sorted(findings, key=lambda finding: ("error", "warning", "ok").index(finding["level"])):
         level = finding["level"]
         call.screen.line(f"{SIGNS[level]} {finding['check']}: {call.words(finding['told'])}", tone=TONES[level])
         if finding["hint"] and level != "ok":
             call.screen.line(f"→ {call.words(finding['hint'])}", indent=4)
-    if any(finding["check"] == "upgrade" for finding in findings):
-        call.screen.line(call.words("→ to look up these corrections, run fleetwarden docs corrections"), indent=4)
     message = (
         f"{counted(errors, 'error')}, {counted(warnings, 'warning')}" if errors or warnings else "nothing is wrong"
     )
