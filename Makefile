@@ -75,7 +75,7 @@ bench-deps: venv-dev ## only install the peers that the benchmarks compare again
 
 lock: ## resolve what pyproject.toml asks for (needs uv; LOCK=--upgrade for the newest): hashes, no addresses
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile pyproject.toml --extra postgres --extra notify --extra docker \
-	  --extra kubernetes --extra redis --extra rabbitmq --extra campaign --extra otel --extra oidc --group build \
+	  --extra kubernetes --extra redis --extra rabbitmq --extra otel --extra oidc --group build \
 	  --universal --python-version 3.11 --generate-hashes --annotation-style line $(LOCK) --custom-compile-command "make lock" \
 	  --quiet --output-file requirements.lock
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile pyproject.toml --extra dev --group build --universal \

@@ -15,8 +15,7 @@ from fastapi.routing import APIRoute
 from pydantic.fields import FieldInfo
 
 from fleetwarden.app.settings import Settings
-from fleetwarden.cli import app
-from fleetwarden.cli.application import OTHERS, SECTIONS
+from fleetwarden.cli.application import OTHERS, SECTIONS, application
 from fleetwarden.domain.blocks import CAUSES
 from fleetwarden.web.application import API
 from fleetwarden.web.routes import events, external
@@ -71,7 +70,7 @@ def _items(name: str, command: Any) -> Iterator[str]:
 
 def commands() -> Iterator[str]:
     """The commands, in the sections of `fleetwarden --help`."""
-    root: Any = typer.main.get_command(app)
+    root: Any = typer.main.get_command(application())
     sections = {title: names.split() for title, names in SECTIONS.items()}
     sections[OTHERS] = sorted(set(root.commands).difference(*sections.values()))
     for title, names in sections.items():

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 import yaml
-from fastapi.testclient import TestClient
+from starlette.testclient import TestClient
 
 from fleetwarden.app.auth.initial_token import first_admin_token
 from fleetwarden.app.bootstrap import Plane

@@ -10,7 +10,7 @@ import typer.main
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Forbidden, local_admin
-from fleetwarden.cli import app
+from fleetwarden.cli.application import application
 from fleetwarden.controllers.updates.cleanup import ImageCleanup
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import Refused, Retryable
@@ -550,7 +550,9 @@ def test_the_command_for_a_held_update_parses(fleet):
     fleet.answer("denied")
     fleet.run()
     _, verb, *words = shlex.split(fleet.updates()["web"]["command"])
-    assert new in typer.main.get_command(app).get_command(None, verb).make_context(verb, words).params.values()
+    assert (
+        new in typer.main.get_command(application()).get_command(None, verb).make_context(verb, words).params.values()
+    )
 
 
 def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_a_freeze(fleet):

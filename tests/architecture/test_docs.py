@@ -72,7 +72,7 @@ def command_names(command: Any, words: tuple[str, ...] = ()) -> Iterator[str]:
 
 def command_tree() -> Any:
     """The click command behind the `fleetwarden` script."""
-    return typer.main.get_command(load("fleetwarden.cli").app)
+    return typer.main.get_command(load("fleetwarden.cli.application").application())
 
 
 def test_every_command_is_documented() -> None:

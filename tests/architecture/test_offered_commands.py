@@ -7,7 +7,7 @@ import shlex
 import pytest
 import typer
 
-from fleetwarden.cli import app
+from fleetwarden.cli.application import application
 from tests.architecture.test_docs import PAGES
 from tests.architecture.test_style import PACKAGE, ROOT, modules, parsed
 
@@ -66,11 +66,11 @@ def refusal(command, words):
 
 @pytest.mark.parametrize("offered", [in_manual, in_messages])
 def test_every_offered_command_parses(offered):
-    root, lines = typer.main.get_command(app), dict.fromkeys(offered())
+    root, lines = typer.main.get_command(application()), dict.fromkeys(offered())
     assert len(lines) > 100
     assert [(*each, found) for each in lines if (found := problem(root, each[1]))] == []
 
 
 @pytest.mark.parametrize("line", ["aprovals list", "approvals grand A-1", "rollback web --reasen x"])
 def test_a_wrong_command_is_found(line):
-    assert problem(typer.main.get_command(app), line)
+    assert problem(typer.main.get_command(application()), line)

@@ -25,6 +25,7 @@ class Recorder(BaseHTTPRequestHandler):
     status: int
     body: bytes
     silent: threading.Event | None
+    is_plane = True
 
     def _take(self) -> None:
         length = int(self.headers.get("Content-Length") or 0)
@@ -41,6 +42,8 @@ class Recorder(BaseHTTPRequestHandler):
             self.silent.wait(10)
             return
         self.send_response(self.status)
+        if self.is_plane:
+            self.send_header("Fleetwarden-Plane", "1")
         self.send_header("Content-Length", str(len(self.body)))
         self.end_headers()
         self.wfile.write(self.body)
@@ -175,11 +178,16 @@ def test_something_else_that_answers_is_called_no_plane(plane: Plane) -> None:
         PlaneClient(plane.url, "t").get("/status")
 
 
-def test_an_accepted_status_is_an_answer(plane: Plane) -> None:
-    plane.answers(503, {"status": "partial"})
-    answer = PlaneClient(plane.url, "t").ask("GET", "/health", accept=(503,))
-    assert (answer.status, answer.body) == (503, {"status": "partial"})
-    assert answer.at.tzinfo is not None
+def test_a_response_without_the_plane_header_is_no_success(plane: Plane) -> None:
+    plane.answers(200, STATUS)
+    plane.handler.is_plane = False
+    with pytest.raises(FleetError, match="no header Fleetwarden-Plane"):
+        PlaneClient(plane.url, "t").get("/status")
+
+
+def test_a_response_has_the_time_of_the_plane(plane: Plane) -> None:
+    plane.answers(200, STATUS)
+    assert PlaneClient(plane.url, "t").ask("GET", "/status").at.tzinfo is not None
 
 
 def test_an_unreachable_server_is_reported_with_a_hint() -> None:

@@ -5,7 +5,7 @@ import re
 import pytest
 import typer.main
 
-from fleetwarden.cli import app
+from fleetwarden.cli.application import application
 from tests.cli.test_client import plane  # noqa: F401 -- a fixture
 
 # These start a server or a simulation of their own, or ask a plane only in addition to their local work.
@@ -41,9 +41,10 @@ def commands(command, words=()):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("words", list(commands(typer.main.get_command(app))))
+@pytest.mark.parametrize("words", list(commands(typer.main.get_command(application()))))
 def test_a_command_reports_a_server_that_is_not_a_plane(shell, plane, words):  # noqa: F811
     (shell.folder / "policy.yml").write_text("version: 1\n")
+    plane.handler.is_plane = False
     bodies = [{}, [1], "ok", {"status": "ok", "id": 1, "items": [1], "next": None}]
     for status, body in [*((200, body) for body in bodies), (204, b""), (404, {"detail": "Not Found"})]:
         plane.answers(status, body)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from fleetwarden.cli import app
+from fleetwarden.cli.application import application
 from fleetwarden.lab import walkthrough
 from fleetwarden.lab.walkthrough import walk
 
@@ -40,7 +40,7 @@ def test_every_step_is_as_expected_twice_the_same_and_without_sleep_or_network(
 
 def test_a_product_that_does_something_else_fails_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(walkthrough, "REGISTRY", walkthrough.REGISTRY.replace("max: 4", "max: 9"))
-    ended = CliRunner().invoke(app, ["lab", "--json"])
+    ended = CliRunner().invoke(application(), ["lab", "--json"])
     assert ended.exit_code == 1
     body = json.loads(ended.output)
     assert body["ok"] is False

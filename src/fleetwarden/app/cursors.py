@@ -1,7 +1,7 @@
 """Numeric cursors that name their list, so that another list refuses them instead of showing a wrong page.
 
 A cursor is a three-digit tag of the list followed by a 13-digit position.  It stays an integer that JavaScript reads
-exactly.  A number without a tag, as 0.1.0 and 0.2.0 issued them, is a position in any list.
+exactly.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ def cursor_at(name: str, position: int) -> int:
 
 
 def position_in(name: str, cursor: int | None) -> int | None:
-    """The position of a cursor.  Raises Refused (`malformed_cursor`) if another list issued it."""
-    if cursor is None or cursor // POSITIONS not in TAGS:
-        return cursor
+    """The position of a cursor.  Raises Refused (`malformed_cursor`) unless this list issued it."""
+    if cursor is None:
+        return None
     if cursor != cursor_at(name, cursor % POSITIONS):
         raise Refused(
-            f"cursor {cursor} belongs to another list than {name}",
+            f"cursor {cursor} does not belong to the list {name}",
             code="malformed_cursor",
             hint="pass the 'next' value of this list's previous page, or start without a cursor",
         )

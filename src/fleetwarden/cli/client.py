@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
-from fleetwarden.cli.responses import NotAPlane, decoded, verify
+from fleetwarden.cli.responses import PLANE_HEADER, NotAPlane, decoded
 from fleetwarden.domain.errors import (
     Conflict,
     FleetError,
@@ -98,9 +98,8 @@ class PlaneClient:
         *,
         query: Mapping[str, object] | None = None,
         body: Mapping[str, object] | bytes | None = None,
-        accept: tuple[int, ...] = (),
     ) -> Answered:
-        """Send one request. Statuses in `accept` are returned instead of raised."""
+        """Send one request."""
         wanted = {name: value for name, value in (query or {}).items() if value is not None}
         target = f"{self._path}{PREFIX}{path}" + (f"?{urlencode(wanted)}" if wanted else "")
         headers = {"Accept": "application/json"}
@@ -113,10 +112,10 @@ class PlaneClient:
             headers["Content-Type"] = "application/json"
         status, content, date = self._exchange(method, target, sent, headers)
         payload = decoded(content, self.url)
-        if status >= 400 and status not in accept:
+        if status >= 400:
             raise as_error(status, payload, self.url)
-        if status != 204 or not path.startswith("/policy/overrides/"):  # the only route without content
-            verify(self.url, method, path, status, payload)
+        if payload is None and status != 204:
+            raise NotAPlane(self.url, f"status {status}, not JSON")
         return Answered(status, payload, date)
 
     def _exchange(
@@ -131,6 +130,8 @@ class PlaneClient:
             connected = True
             connection.request(method, target, body=sent, headers=headers)
             response = connection.getresponse()
+            if response.status < 400 and response.getheader(PLANE_HEADER) is None:  # an error may come from a proxy
+                raise NotAPlane(self.url, f"status {response.status}, no header {PLANE_HEADER}")
             content = response.read(ANSWER_MAX + 1)
             if len(content) > ANSWER_MAX:
                 raise FleetError(

@@ -188,7 +188,7 @@ class ProcessSpec(Record):
     env_file: Mapping[str, str] = {}  # the variables of those files that `env` does not override
     pin_env_file: bool = True  # they are in `env` too, and so part of a revision; otherwise each start gets these
 
-    # The identity digest covers every field, so a new one must be left out at its default, or upgrades void approvals.
+    # Stored approvals hold a digest of every field. Leave a new field out at its default, so that they stay valid.
     substrate: ClassVar[str] = "process"
     capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000, stepped=True)
 

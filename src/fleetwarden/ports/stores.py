@@ -244,10 +244,6 @@ class Outbox(Protocol):
 
     def list(self, page: Page) -> Sequence[OutboxRecord]: ...
 
-
-class BatchOutbox(Outbox, Protocol):
-    """The outbox with its later additions. `Outbox` is public and cannot gain required methods."""
-
     def lock(self, seqs: Sequence[int]) -> None:
         """Lock and read these rows in ascending order, in one query. `get` then needs none until a row changes."""
 
@@ -631,7 +627,7 @@ class Tx(Protocol):
 
     decisions: Decisions
     executions: Executions
-    outbox: BatchOutbox
+    outbox: Outbox
     approvals: AmendableApprovals
     work: WorkItems
     leases: Leases

@@ -20,7 +20,7 @@ def time_of(snapshot: Mapping[str, Any]) -> str:
 
 
 def size_of(snapshot: Mapping[str, Any]) -> str:
-    """A plane of 0.4.0 reports no size."""
+    """A snapshot that has not been measured has no size."""
     if (size := snapshot.get("size_bytes")) is None:
         return "unknown"
     for unit, factor in (("GB", 1e9), ("MB", 1e6)):

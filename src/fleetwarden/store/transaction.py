@@ -99,7 +99,7 @@ class Transaction:
 
     decisions = _Concern[stores.Decisions](StoredDecisions)
     executions = _Concern[stores.Executions](StoredExecutions)
-    outbox = _Concern[stores.BatchOutbox](StoredOutbox)
+    outbox = _Concern[stores.Outbox](StoredOutbox)
     approvals = _Concern[stores.AmendableApprovals](StoredApprovals)
     work = _Concern[stores.WorkItems](StoredWork)
     leases = _Concern[stores.Leases](StoredLeases)

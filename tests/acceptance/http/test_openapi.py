@@ -83,6 +83,8 @@ def test_generated_requests_are_answered_as_documented(
     @given(case=api[API + path][method].as_strategy(generation_mode=mode, headers=headers))
     @settings(suppress_health_check=list(HealthCheck), max_examples=EXAMPLES)
     def run(case: Any) -> None:
+        if mode is GenerationMode.POSITIVE and str((case.query or {}).get("cursor")).isdigit():
+            del case.query["cursor"]  # only a number that the list has issued is valid, which the document cannot say
         case.call_and_validate(headers=headers, excluded_checks=excluded)
 
     run()

@@ -226,9 +226,6 @@ def test_each_list_has_its_own_cursors_and_javascript_reads_them_exactly():
     assert (len(cursors), max(cursors) < 2**53) == (len(TOPICS) + 1, True)
 
 
-def test_a_cursor_that_a_release_issued_still_continues_its_list(world):
-    first = world.client().get("/journal", params={"limit": 1}).json()
-    released = int(first["items"][0]["id"].removeprefix("N-"))
-    pages = [world.client().get("/journal", params={"cursor": cursor}).json() for cursor in (released, first["next"])]
-    assert pages[0] == pages[1]
-    assert pages[0]["items"][0]["id"] == f"N-{released - 1}"
+def test_a_number_that_is_no_cursor_is_refused(world):
+    refusal = world.client().get("/journal", params={"cursor": 7})
+    assert (refusal.status_code, refusal.json()["code"]) == (400, "malformed_cursor")

@@ -9,13 +9,13 @@ import pytest
 from typer.testing import CliRunner
 
 from fleetwarden.app.diagnostics.doctor import examine_here
-from fleetwarden.cli import app
+from fleetwarden.cli.application import application
 
 GOOD = "targets: {oncall: {url_file: oncall.url}}\nroutes: [{group: web, severity: [critical, error], to: oncall}]\n"
 
 
 def run(folder: Path, *words: str) -> tuple[int, str]:
-    found = CliRunner().invoke(app, ["notify", "check", str(folder), *words])
+    found = CliRunner().invoke(application(), ["notify", "check", str(folder), *words])
     return found.exit_code, found.output
 
 

@@ -64,7 +64,7 @@ class Incidents(Component):
 
 
 def _delays(settings: Settings) -> Delays:
-    if "BLOCKED_PAGE_S" not in settings.sources:
+    if settings.blocked_page_s is None:
         return Delays()
     delay = int(settings.blocked_page_s * SECOND)
     return Delays(person=delay, outage=delay, other=delay)

@@ -354,7 +354,7 @@ class Service(TypedDict):
     desired: Desired
     observed: Observed | None
     status: ServiceStatus
-    availability: NotRequired[Availability]  # older planes omit it
+    availability: Availability
     application: NotRequired[str]  # its Compose project, Swarm stack or namespace
     version_names: NotRequired[dict[str, str]]  # the short name of each image that it runs or is requested to run
     ready: int

@@ -304,8 +304,8 @@ class SignOnSettings(BaseModel):
 class NotificationSettings(BaseModel):
     """Times are in seconds."""
 
-    blocked_page_s: Finite = Field(
-        default=300.0,
+    blocked_page_s: Finite | None = Field(
+        default=None,
         ge=1,
         le=86_400,
         alias="BLOCKED_PAGE_S",

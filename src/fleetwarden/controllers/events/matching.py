@@ -55,8 +55,8 @@ def _matcher_of(fleet: Fleet) -> Matcher:
 def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
     """Give an event the identity under which its alert was opened, where that has changed since.
 
-    An Uptime Kuma monitor's fingerprint changes with its name and address, so it is found by its id. 0.1.0 stored every
-    generic sender as `generic`.
+    An Uptime Kuma monitor's fingerprint changes with its name and address, so it is found by its id.
+    A generic sender's open alert may be stored under the source `generic` instead of the sender's name.
     """
     monitor = event.labels.get("monitor_id") if event.source == "uptime-kuma" else None
     if monitor and event.phase is not Phase.NOTE:

@@ -70,13 +70,13 @@ class NotificationRelay:
 
 
 def origin(tx: Tx) -> JsonValue:
-    """The cursor that an earlier release left, or None in a new store. It stays while the relay advances."""
+    """The cursor as it was before it had the key `origin`, or None in a new store. The relay never advances it."""
     known = tx.facts.get(CURSOR)
     return known.get("origin", known) if isinstance(known, dict) else known
 
 
 def mark_of(known: JsonValue) -> FeedMark:
-    """Parse the stored cursor. The legacy form is a bare sequence number, which sorts before all transactions."""
+    """Parse the stored cursor. A cursor that is a bare sequence number sorts before all transactions."""
     if isinstance(known, dict):
         xact, seq = known.get("xact"), known.get("seq")
         return FeedMark(xact=xact if isinstance(xact, int) else 0, seq=seq if isinstance(seq, int) else 0)

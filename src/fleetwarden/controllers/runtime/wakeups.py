@@ -14,7 +14,7 @@ __all__ = ["NAMES_MAX", "TARGETED_PASS", "Wakeups"]
 
 TARGETED_PASS = "push"  # noqa: S105 - the controller that consumes the queue, not a password
 NAMES_MAX = 1_000  # above this, a full pass runs instead
-_SERVICES = "services:"  # starts a broadcast of service names; older planes ignore it as an unknown controller
+_SERVICES = "services:"  # starts a broadcast of service names
 _NAMES_PER_MESSAGE = 25  # a PostgreSQL notification carries at most 8,000 bytes
 
 

@@ -1,8 +1,8 @@
 """Builds an intent's lifecycle chain from its stored rows and checks that they agree.
 
 Each record comes from its own row: the intent, the ledger's decision and the outbox record. A request carries the
-revision and fence that it was decided for in its evidence, so the rows can be compared. Requests written by version
-0.1.0 lack both, and are compared on everything else.
+revision and fence that it was decided for in its evidence, so the rows can be compared. A stored request
+that lacks both is compared on everything else.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ def _with_services(incident: Incident, group: Group, now: Micros) -> Incident:
     affected = max(incident.affected, len(services))
     storm_groups = {scope.partition(":")[2] for scope in group.storms}  # a scope names its group after a colon
     groups = {*incident.groups, *(fault.group for fault in group.faults), *storm_groups}
-    if incident.notified_at is not None and incident.announced is None:  # stored by an older version of fleetwarden
+    if incident.notified_at is not None and incident.announced is None:  # stored without the field `announced`
         incident = replace(incident, announced=tuple(each.name for each in incident.services))
     failing_first = sorted(services.values(), key=lambda each: not each.failing)
     has_grown = affected > incident.affected or not incident.seq  # a new incident has seq 0

@@ -97,7 +97,7 @@ def pending_approval(approval: str) -> dict[str, JsonValue]:
 
 
 def kind_of(actor: str, detail: Mapping[str, JsonValue]) -> NoticeKind:
-    """A notice's kind. `OTHER` is for one that an earlier release or a plug-in wrote."""
+    """A notice's kind. `OTHER` is for one whose detail names no kind, such as a plug-in's."""
     for field in ("notification", "incident"):
         if isinstance(name := detail.get(field), str) and name in _BY_NAME:
             return _BY_NAME[name]

@@ -87,7 +87,7 @@ def _elsewhere(listing: Listing, host: str) -> bool:
 
 
 def _reclaim(names: dict[str, Name], first: Listing, placed_here: Collection[str]) -> None:
-    """0.2.0 gave namesakes on two hosts one service.  Its name stays with the host on which it is placed."""
+    """A stored catalog may give namesakes on two hosts one service. Its name stays with the host that it is on."""
     proposed = {entry["name"] for workload, entry in first.entries.items() if workload not in names}
     for workload, name in list(names.items()):
         namesake = workload not in first.entries and name.name.removeprefix(name.prefix) in proposed

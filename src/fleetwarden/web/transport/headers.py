@@ -20,6 +20,7 @@ HEADERS = {
     "script-src 'self'; connect-src 'self'; base-uri 'none'; frame-ancestors 'none'",
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
+    "Fleetwarden-Plane": "1",  # by which the CLI tells a plane from another server
     "Referrer-Policy": "same-origin",  # not no-referrer: a form would then name its origin as "null"
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",

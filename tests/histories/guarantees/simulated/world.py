@@ -27,7 +27,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.settings import load_settings
 from fleetwarden.app.updates import setup as updates
-from fleetwarden.cli import app as cli
+from fleetwarden.cli.application import application as cli
 from fleetwarden.cli.client import PlaneClient
 from fleetwarden.cli.entry import exit_code
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
@@ -62,7 +62,7 @@ _clients = []  # building the routes takes as long as a history, so all planes s
 
 @cache
 def _commands():
-    return get_command(cli)
+    return get_command(cli())
 
 
 @cache

@@ -9,7 +9,6 @@ import signal
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -40,7 +39,6 @@ def run(
     seed: Annotated[int, typer.Option(min=0, max=2**32, help="Selects the services that meet incidents.")] = 0,
 ) -> None:
     """Drive a simulated fleet through load, failures and deploys, and audit it. Exits 1 if a check fails."""
-    _require_extra()
     from fleetwarden.lab.campaign import evidence, runner
 
     signer = evidence.private_key(key)
@@ -75,7 +73,6 @@ def verify(
     ] = None,
 ) -> None:
     """Check an evidence file. Exits 1 if it was changed, has another signer or records a failure."""
-    _require_extra()
     from fleetwarden.lab.campaign import evidence
 
     result, signer = evidence.verify(file, None if public_key is None else evidence.public_key(public_key))
@@ -97,11 +94,6 @@ def _scratch_folder() -> Iterator[Path]:
             yield Path(folder)
         finally:
             signal.signal(signal.SIGTERM, previous)
-
-
-def _require_extra() -> None:
-    if find_spec("cryptography") is None:
-        raise Misconfigured("signing needs the cryptography package", hint="pip install 'fleetwarden[campaign]'")
 
 
 def _report(call: Call, result: Evidence, signer: str, signature: str) -> None:

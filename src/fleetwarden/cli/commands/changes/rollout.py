@@ -71,7 +71,7 @@ def _show(call: Call, body: Mapping[str, Any]) -> None:
     from fleetwarden.domain.rollouts.names import short
     from fleetwarden.presentation.help_entries import help_commands
 
-    version = body.get("exact_version") or body["version"] or ""  # an older plane lacks the former
+    version = body["exact_version"] or body["version"] or ""
     pinned = "@" in version  # a tag may have moved since it got its name
     names = call.versions(body["service"]).get("version_names", {}) if pinned else {}
     line = _line({**body, "version": version})

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Annotated, Any
 
 import typer
@@ -63,9 +62,8 @@ def _show(call: Call, service: str | None, pid: int | None, *, address: bool, ho
         else:
             render_status.show_status(call.screen, body)
             if body.get("approvals_waiting") or any(each["status"] != "up" for each in body.get("services", ())):
-                with suppress(NotFound):  # an older plane
-                    found = plane.get("/incidents", {"state": "open", "limit": 10})
-                    show_open(call.screen, found["items"], call.command)
+                found = plane.get("/incidents", {"state": "open", "limit": 10})
+                show_open(call.screen, found["items"], call.command)
         return
     item = plane.get(f"/services/{quoted(service)}")
     if pid is not None:

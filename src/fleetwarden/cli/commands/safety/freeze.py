@@ -144,8 +144,6 @@ def _show_freezes(call: Call, body: Mapping[str, Any], now: Any) -> None:
 
 def _show_in_flight(call: Call, body: Mapping[str, Any]) -> None:
     """Print the actions that began before the freeze."""
-    running = body.get("in_flight_actions") or [{"id": action} for action in body.get("in_flight") or ()]
-    for action in running:
-        what = asked_for(action) if "kind" in action else "an action"
+    for action in body["in_flight_actions"]:
         hint = call.command(f"actions show {action['id']}")
-        call.screen.line(f"  already in progress: {action['id']}, {what}:  {hint}", indent=4)
+        call.screen.line(f"  already in progress: {action['id']}, {asked_for(action)}:  {hint}", indent=4)

@@ -161,7 +161,7 @@ def _record(row: Row) -> OutboxRecord:
 
 
 class StoredOutbox:
-    """Implements `ports.stores.BatchOutbox`."""
+    """Implements `ports.stores.Outbox`."""
 
     def __init__(self, session: Session) -> None:
         self._session = session

@@ -12,7 +12,7 @@ import msgspec
 import sqlalchemy as sa
 
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.domain.fleet import ObservedInstance, ObservedService
+from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.planes import Host
 from fleetwarden.store import schema
@@ -63,8 +63,6 @@ def _sight() -> Statement:
 
 _SIGHT = _sight()
 _SEEN = msgspec.json.Decoder(ObservedService)
-_NEWER = ObservedService.__struct_fields__[ObservedService.__struct_fields__.index("writer") + 1 :]
-_NEWER_OF_INSTANCE = ObservedInstance.__struct_fields__[ObservedInstance.__struct_fields__.index("detail") + 1 :]
 
 
 @columns.reading("host")
@@ -74,13 +72,7 @@ def _host(row: Row) -> Host:
 
 
 def _encoded(observed: ObservedService) -> str:
-    """Planes of 0.1.0 on the same store reject unknown fields, so newer ones are written only when set."""
-    body = msgspec.to_builtins(msgspec.structs.replace(observed, observed_at=0))
-    for item, fields in ((body, _NEWER), *((instance, _NEWER_OF_INSTANCE) for instance in body["instances"])):
-        for field in fields:
-            if item[field] in ("", None, (), [], {}) or item[field] is False:
-                del item[field]
-    return document("sight", body)
+    return document("sight", msgspec.to_builtins(msgspec.structs.replace(observed, observed_at=0)))
 
 
 @columns.reading("sight of")

@@ -59,7 +59,7 @@ class KeptImages:
             return
         self._confirmed.pop(selector, None)
         self._checked[selector] = list(wanted), now + CHECK_S
-        before = self._state.kept_tags(selector) or [prefix]  # earlier releases had one tag, without the image's id
+        before = self._state.kept_tags(selector) or [prefix]  # without a record: one tag, with no image id
         self._state.record_kept_tags(selector, list(dict.fromkeys([*wanted, *before])))
         try:
             for tag, image in wanted.items():
@@ -83,7 +83,7 @@ class KeptImages:
 
     @cached_property
     def _first_listing(self) -> frozenset[str] | None:
-        """It has any tag of an earlier release, and spares two slow lookups for each workload."""
+        """All tags, including those without a record. It spares two slow lookups for each workload."""
         try:
             return frozenset(tag for each in self._engine.get("/images/json") for tag in each.get("RepoTags") or ())
         except EngineError:  # a proxy may deny it
