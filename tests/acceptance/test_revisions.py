@@ -186,7 +186,8 @@ def test_a_start_keeps_the_count_where_scaling_is_forbidden(host):
         (("kind: deploy_service, tier: approval_required",), "auto", False, "queue_approval"),
         ((), "forbidden", False, "deny"),
         ((), "auto", True, "deny"),
-        ((), "approval_required", False, "allow"),
+        ((), "approval_required", False, "queue_approval"),
+        (("kind: deploy_service, tier: auto",), "approval_required", False, "allow"),
     ],
 )
 @pytest.mark.parametrize("kind", ["restart", "start"])

@@ -6,7 +6,6 @@ import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.fleet import DesiredState
-from fleetwarden.domain.policy.lint import exemption_notes
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.ports.desired import OverrideDraft
 from tests.controllers.conftest import Bench
@@ -87,10 +86,11 @@ def test_the_rate_limit_of_the_implied_kind_applies(bench):
         ("kind: stop_service, tier: forbidden", "auto", 2),
         ("kind: stop_service, tier: approval_required", "auto", 2),
         ("kind: noop, tier: auto", "forbidden", 2),
-        ("kind: noop, tier: auto", "approval_required", 0),
+        ("kind: noop, tier: auto", "approval_required", 2),
+        ("kind: stop_service, tier: auto", "approval_required", 0),
     ],
 )
-def test_scaling_to_zero_is_a_stop_that_only_a_default_approval_does_not_hold(bench, rule, default, left):
+def test_scaling_to_zero_needs_the_tier_of_a_stop(bench, rule, default, left):
     bench.policy(policy("kind: scale_service, tier: auto", rule, default=default))
     assert override(bench, 0) == left
 
@@ -115,17 +115,3 @@ def test_the_autoscaler_reaches_its_minimum_of_zero_although_a_stop_is_forbidden
     world.load(0)
     world.round()
     assert world.count() == 0
-
-
-@pytest.mark.parametrize(
-    ("rules", "default", "noted"),
-    [
-        ((), "approval_required", ["stop_service", "start_service"]),
-        (("kind: stop_service, tier: approval_required",), "approval_required", ["start_service"]),
-        ((), "forbidden", []),
-    ],
-)
-def test_policy_check_names_what_the_default_tier_does_not_hold(bench, rules, default, noted):
-    checked = policy("kind: scale_service, tier: auto", *rules, default=default)
-    notes = exemption_notes(checked, bench.files.current().fleet)
-    assert [note.partition("rule for ")[2].split()[0] for note in notes] == noted

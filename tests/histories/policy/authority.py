@@ -77,10 +77,9 @@ class Authority:
             return [self.runtime_rule, *(rule for rule in written if rule.final)]
         return written
 
-    def objection(self, effect, request, *, default_waived=False):
-        """Why the effect may not happen now, or None. `default_waived` passes a default of `approval_required`."""
-        waived = default_waived and self.policy.tier == "approval_required"
-        rules = self.rules_for(effect) or [Rule(effect.kind, "auto" if waived else self.policy.tier)]
+    def objection(self, effect, request):
+        """Why the effect may not happen now, or None."""
+        rules = self.rules_for(effect) or [Rule(effect.kind, self.policy.tier)]
         if any(rule.tier == "forbidden" for rule in rules):
             return "forbidden"
         frozen = any(kind in ("*", effect.kind) and end_s > self.now_s for kind, end_s in self.freezes)

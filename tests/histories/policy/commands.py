@@ -177,7 +177,7 @@ class Sequence:
                 self.seen[refusal.code] += 1
 
     def reset(self):
-        self.freezes, self.scaled_to_zero = set(), set()
+        self.freezes = set()
         self.authors = {name: [] for name in GROUPS}  # of the commands whose actions may be outstanding
         self.set_policy("auto", [])
         self.plane.administration.thaw(local_admin(), reason="test")
@@ -259,11 +259,7 @@ class Sequence:
                 self.findings.append(f"a command led to {kind}, which its caller may not bring about alone")
 
     def restricted(self, request, barring):
-        """A default of approval does not hold a scale to or from 0."""
-        bounds = model.binding(self.policy, {}, request)
-        if request["kind"] != "scale_service" and request["target"] in self.scaled_to_zero:
-            bounds = [each for each in bounds if each[:2] != ("approval_required", "defaults of policy.yml")]
-        return any(each.tier in barring for each in bounds)
+        return any(each.tier in barring for each in model.binding(self.policy, {}, request))
 
     def override(self, caller, name=None):
         rng, overrides = self.rng, self.plane.wishes
@@ -272,7 +268,6 @@ class Sequence:
         fields = wanted and {"replicas": None, "state": None, "for_s": None} | wanted
         if self.passes(caller, overrides.put_override if wanted else overrides.clear_override, name, **fields):
             self.authors[name].append(caller)
-            self.scaled_to_zero |= {name} if wanted == {"replicas": 0} else set()
             self.audit()
             if not self.freezes:
                 self.authors[name] = [caller]

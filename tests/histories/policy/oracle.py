@@ -164,13 +164,11 @@ class Oracle:
         }.get(action, True)
 
     def _judge(self, action, request, change):
-        effects, waived, notes = self._effects(action, request, change)
+        effects, notes = self._effects(action, change)
         objections = []
         for effect in sorted(effects):
-            if objection := self.authority.objection(effect, request, default_waived=effect.kind in waived):
+            if objection := self.authority.objection(effect, request):
                 objections.append(f"{effect} is {objection}")
-            elif self.authority.objection(effect, request):
-                notes.add("default waived")
             elif passed := self.authority.objection(effect, Request(request.kind)):
                 notes.add("approved" if passed == "not approved" else "break-glass")
         if self._crosses_irreversible(change):
@@ -183,10 +181,10 @@ class Oracle:
                 objections.append("a new replica beside a failed revision did not get the stable one")
         return Explanation(action, frozenset(effects), tuple(objections), frozenset(notes))
 
-    def _effects(self, action, request, change):
-        """The kinds of the difference, those that a default of `approval_required` does not hold, and notes."""
+    def _effects(self, action, change):
+        """The kinds of the difference, and notes."""
         (now, last, scaled_away), after = change.before, change.after
-        effects, waived, notes = set(), set(), set()
+        effects, notes = set(), set()
         if action == AUTOSCALE:
             effects.add(_scale(now, after))
             notes |= set() if now and after else {"autoscaled to or from 0"}
@@ -198,15 +196,11 @@ class Oracle:
                 effects.add(_scale(0 if scaled_away else last, after))
             elif action == "scale":
                 effects.add(Effect("scale", "up"))
-        if action == "scale":
-            waived |= {"start", "stop"}
-        elif action != AUTOSCALE:
+        if action not in ("scale", AUTOSCALE):
             effects.add(Effect(action))
         if (moved := self._moved_to(change)) and not (action == "rollback" and moved <= self._ran):
             effects.add(Effect("deploy"))
-        if request.person and action in ("start", "restart"):
-            waived |= {"deploy", "scale"} if after in self.declared_counts else {"deploy"}
-        return effects, waived, notes
+        return effects, notes
 
     def _moved_to(self, change):
         """The revisions that the change brings in, as opposed to those that the replicas get anyway."""

@@ -9,7 +9,7 @@ from tests.histories.policy.history import play
 
 OBJECTIONS = ("forbidden", "frozen", "over its rate limit", "not approved")
 SPECIAL_CASES = (
-    "approved", "break-glass", "irreversible", "default waived", "autoscaled to or from 0", "beside a failed revision",
+    "approved", "break-glass", "irreversible", "autoscaled to or from 0", "beside a failed revision",
 )  # fmt: skip
 
 

@@ -43,7 +43,6 @@ class PolicyFindings(Record):
     warnings: tuple[Problem, ...] = ()
     rules: int | None = None
     digest: str = ""
-    notes: tuple[str, ...] = ()
 
 
 def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
@@ -66,8 +65,7 @@ def check_policy(path: Path, *, folder: Path | None = None) -> PolicyFindings:
         *overlap_warnings(found, fleet),
     )
     warnings = tuple(sorted({*found.warnings, *advice, *unread}))
-    notes = tuple(lint.exemption_notes(found, fleet))
-    return PolicyFindings(file=name, warnings=warnings, rules=len(found.rules), digest=found.digest, notes=notes)
+    return PolicyFindings(file=name, warnings=warnings, rules=len(found.rules), digest=found.digest)
 
 
 def _fleet(folder: Path) -> tuple[Fleet, tuple[Problem, ...]]:

@@ -63,10 +63,10 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
     marked = recorded and revision is not None and is_irreversible(tx, service, revision.version)
     request = msgspec.structs.replace(request, revision=revision, irreversible=marked)
     last_count = tx.allocations.all([service.name]).get(service.name) if kind == Kind.START else None
-    before, after, declared = revisions.states(request, service, last_count)
+    before, after = revisions.states(request, service, last_count)
     return Change(
         request=request,
-        effects=tuple(effects(request, before, after, declared=declared, returns=returns)),
+        effects=tuple(effects(request, before, after, returns=returns)),
         quarantine=quarantine,
         irreversible=_irreversible(tx, request, service, before.revision, after.revision),
     )

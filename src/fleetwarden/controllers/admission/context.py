@@ -181,11 +181,11 @@ class PolicyContext:
             overrides = ()
         policy = self.configuration.policy
 
-        def decide(action: ActionRequest, waives: frozenset[str]) -> Ruling:
+        def decide(action: ActionRequest) -> Ruling:
             if command.destroys:
                 return self._any_rollback(action)
             usual = policies.Situation()
-            return policies.decide(policy, overrides, action, self.budgets, usual, self.tx.now(), waives=waives)
+            return policies.decide(policy, overrides, action, self.budgets, usual, self.tx.now())
 
         return decide_command(policy, overrides, command, request, decide, by_admin=by_admin)
 
@@ -348,7 +348,7 @@ class PolicyContext:
         request, effects, judged = change.request, change.effects, []
         for effect in effects:
             other = effect.request
-            waives = effect.waives(self.configuration.policy, self._rules)
+            waives = effect.waives
             waives |= frozenset(approval.waives if approval is not None and other.kind in approved else ())
             # The circuit breaker checks only the main kind.
             situation = msgspec.structs.replace(self._situation(other), storm="", pending=pending)

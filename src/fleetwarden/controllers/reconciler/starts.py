@@ -24,7 +24,7 @@ def starts_for(context: PolicyContext, start: ActionRequest) -> list[ActionReque
         held.append(Kind.DEPLOY)
     if not {Kind.SCALE, Kind.DEPLOY}.intersection(held):
         return [start]
-    before, _, _ = states(start, service, tx.allocations.all([name]).get(name))
+    before, _ = states(start, service, tx.allocations.all([name]).get(name))
     plain = msgspec.structs.replace(
         start,
         key=f"{start.key}-as-before",

@@ -12,7 +12,7 @@ rules:                                             # the most specific wins, the
   - {kind: diagnose, target: "*", tier: auto}
   - {kind: noop, target: "*", tier: auto}
   - {kind: notify, target: "*", tier: auto}
-  # Every kind of change. This also holds a stop by scaling to 0, and a deploy by restarting an edited command.
+  # Every kind of change:
   - {kind: "*_service", target: "*", tier: approval_required}
   # Restart up to 20 failed services automatically. Twenty restarts an hour allow a retry every five minutes:
   # - {kind: restart_service, target: "*", tier: auto_notify, rate_limit: {max: 20, window_s: 3600}, blast_radius: {max_targets: 20, window_s: 3600}}

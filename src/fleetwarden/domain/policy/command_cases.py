@@ -112,9 +112,9 @@ def judge_command(
     """The first effect that is denied, or else the first of all, with its ruling."""
 
     def judge(effect: Command, request: ActionRequest) -> Ruling:
-        def decide(action: ActionRequest, waives: frozenset[str]) -> Ruling:
+        def decide(action: ActionRequest) -> Ruling:
             conditions = replace(situation, irreversible=case.irreversible) if effect.destroys else Situation()
-            return engine.decide(policy, overrides, action, ledger, replace(conditions, storm=""), now, waives=waives)
+            return engine.decide(policy, overrides, action, ledger, replace(conditions, storm=""), now)
 
         ruling = commands.decide_command(policy, overrides, effect, request, decide, by_admin=case.by_admin)
         if ruling.allows and (reason := commands.mode_refusal(effect, case.mode)):

@@ -78,7 +78,7 @@ class Command(Record):
         return self.destroys or self.pin is not Pin.NONE
 
 
-Decide = Callable[[ActionRequest, frozenset[str]], Ruling]  # decides an action, without the checks that are named
+Decide = Callable[[ActionRequest], Ruling]
 
 
 def override_commands(
@@ -158,7 +158,7 @@ def decide_command(
     `request` comes from `command_request`.
     """
     if command.destroys:
-        return _decide_destruction(decide(request, frozenset()), request, by_admin=by_admin)
+        return _decide_destruction(decide(request), request, by_admin=by_admin)
     if by_admin and not command.binds_admins:
         return _ruling(policy, Verdict.ALLOW, None, "allowed, since no rule refuses an administrator this command")
     if rule := _refusing_rule(policy, overrides, command, request):
@@ -226,12 +226,7 @@ def _denied_override(
     delegated = replace(request, source=Source.RECONCILER)
     if _binding(policy, overrides, request) == _binding(policy, overrides, delegated):
         return None
-
-    def ruling_on(action: ActionRequest) -> Ruling:
-        exempt = command.by_count and deciding_rule(policy, overrides, action) is None
-        return decide(action, frozenset({"tier"} if exempt else ()))
-
-    direct, later = ruling_on(request), ruling_on(delegated)
+    direct, later = decide(request), decide(delegated)
     same_approval = direct.queued_by and "tier" in later.queued_by and direct.approvers == later.approvers
     if direct.allows or same_approval:
         return None

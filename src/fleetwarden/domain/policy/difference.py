@@ -6,17 +6,15 @@ choice of kind would be a way around a rule.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from enum import Enum, auto
 
 import msgspec
 
-from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source, Tier, Verdict, stands_for_intent
+from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source, Verdict, stands_for_intent
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.approvers import Approvers, each_of, plain
-from fleetwarden.domain.policy.document import Policy, deciding_rule
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.policy.validation import may_ask
 from fleetwarden.domain.records import Record
 
@@ -39,7 +37,6 @@ class Exemption(Enum):
     """The approvals that an effect does without. Nothing exempts it from a freeze or a denial."""
 
     NONE = auto()
-    DEFAULT_TIER = auto()  # where no rule matches, and the default tier is `approval_required`
     EVERY_APPROVAL = auto()  # and it uses no budget
 
 
@@ -50,44 +47,37 @@ class Effect(Record):
     description: str
     exemption: Exemption = Exemption.NONE
 
-    def waives(self, policy: Policy, overrides: Sequence[Rule]) -> frozenset[str]:
+    @property
+    def waives(self) -> frozenset[str]:
         """The checks that its exemption waives."""
-        if self.exemption is Exemption.EVERY_APPROVAL:
-            return frozenset({"tier", "blast", "window"})
-        by_default = self.exemption is Exemption.DEFAULT_TIER and policy.defaults.tier is Tier.APPROVAL_REQUIRED
-        return frozenset({"tier"} if by_default and deciding_rule(policy, overrides, self.request) is None else ())
+        return frozenset({"tier", "blast", "window"} if self.exemption is Exemption.EVERY_APPROVAL else ())
 
 
-def effects(
-    request: ActionRequest, before: State, after: State, *, declared: State, returns: bool = False
-) -> Iterator[Effect]:
+def effects(request: ActionRequest, before: State, after: State, *, returns: bool = False) -> Iterator[Effect]:
     """The request under each other kind that its difference has.
 
     `returns` says that the new revision has run here and is chosen for that reason.
     """
     name, by_scaling = request.target, request.kind == Kind.SCALE
 
-    def effect(kind: Kind, params: Mapping[str, JsonValue], text: str, exemption: Exemption) -> Iterator[Effect]:
+    def effect(
+        kind: Kind, params: Mapping[str, JsonValue], text: str, exemption: Exemption = Exemption.NONE
+    ) -> Iterator[Effect]:
         up = (after.count or 0) > (before.count or 0) if kind == Kind.SCALE else after.running
         direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK, Kind.RESTART) else "up" if up else "down"
         if kind != request.kind or (request.direction, direction) == ("up", "down"):  # fewer than before the stop
             yield Effect(request=restated(request, kind, params, direction), description=text, exemption=exemption)
 
-    def by_default(exempt: bool) -> Exemption:
-        return Exemption.DEFAULT_TIER if exempt else Exemption.NONE
-
-    own_edit = request.is_manual and request.kind in (Kind.START, Kind.RESTART)
     if before.running != after.running and not stands_for_intent(request):
         if after.running:
-            yield from effect(Kind.START, {"replicas": after.count or 1}, f"it starts {name}", by_default(by_scaling))
+            yield from effect(Kind.START, {"replicas": after.count or 1}, f"it starts {name}")
         else:
-            yield from effect(Kind.STOP, {}, f"it stops {name}", by_default(by_scaling))
+            yield from effect(Kind.STOP, {}, f"it stops {name}")
     if before.failed and not after.failed:
-        yield from effect(Kind.RESTART, {}, f"it replaces failed replicas of {name}", by_default(own_edit))
+        yield from effect(Kind.RESTART, {}, f"it replaces failed replicas of {name}")
     if after.running and after.count != before.count and not stands_for_intent(request):
         text = f"it changes the count of {name} from {before.count} to {after.count}"
-        exemption = by_default(own_edit and after.count == declared.count)
-        yield from effect(Kind.SCALE, {"replicas": after.count}, text, exemption)
+        yield from effect(Kind.SCALE, {"replicas": after.count}, text)
     if after.revision is None or before.revision is None or after.revision.matches(before.revision):
         return
     version = {"version": after.revision.version or "unversioned"}
@@ -96,12 +86,12 @@ def effects(
         yield from effect(Kind.ROLLBACK, version, f"it starts the stable version {version['version']}", exemption)
     elif request.kind == Kind.ROLLBACK:
         text = f"version {after.revision.version} of {name} is not known to have run here as it is now declared"
-        yield from effect(Kind.DEPLOY, version, text, Exemption.NONE)
+        yield from effect(Kind.DEPLOY, version, text)
     elif before.revision.version in ("", after.revision.version):
-        yield from effect(Kind.DEPLOY, version, f"it applies an edited definition of {name}", by_default(own_edit))
+        yield from effect(Kind.DEPLOY, version, f"it applies an edited definition of {name}")
     else:
         text = f"it replaces version {before.revision.version} of {name} by {version['version']}"
-        yield from effect(Kind.DEPLOY, version, text, Exemption.NONE)
+        yield from effect(Kind.DEPLOY, version, text)
 
 
 def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue], direction: str = "") -> ActionRequest:

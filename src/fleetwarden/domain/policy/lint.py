@@ -24,7 +24,6 @@ from fleetwarden.domain.records import Record
 
 __all__ = [
     "AUTOMATIC",
-    "exemption_notes",
     "mistyped_kind",
     "problem_at",
     "target_warnings",
@@ -236,42 +235,3 @@ def _problem(held: _Limit, what: str) -> Problem:
 def problem_at(where: str, reason: str) -> Problem:
     file, _, line = where.rpartition(":")
     return Problem(file, int(line), reason) if file and line.isdigit() else Problem(where, 0, reason)
-
-
-_EXEMPT = (  # the requested kind, the kind that it implies, and the case
-    (Kind.SCALE, Kind.STOP, "a scale to 0"),
-    (Kind.SCALE, Kind.START, "a scale from 0"),
-    (Kind.RESTART, Kind.DEPLOY, "an operator's restart that applies an edit"),
-    (Kind.START, Kind.DEPLOY, "an operator's start that applies an edit"),
-    (Kind.START, Kind.SCALE, "an operator's start at an edited count"),
-)
-
-
-def exemption_notes(policy: Policy, fleet: Fleet) -> list[str]:
-    """The changes that a default tier of `approval_required` does not hold, where their own kind is automatic."""
-
-    def rule_for(kind: Kind, service: Service) -> Rule | None:
-        request = ActionRequest(
-            kind=kind,
-            target=service.name,
-            source=Source.OPERATOR,
-            requested_by="",
-            key="",
-            group=service.group,
-            substrate=service.substrate,
-        )
-        return deciding_rule(policy, (), request)
-
-    notes = []
-    for kind, implied, case in _EXEMPT if policy.defaults.tier is Tier.APPROVAL_REQUIRED else ():
-        names = [
-            name
-            for name, service in fleet.services.items()
-            if (rule := rule_for(kind, service)) is not None
-            and rule.tier in AUTOMATIC
-            and rule_for(implied, service) is None
-        ]
-        if names:
-            listed = ", ".join(names[:NAMED]) + (f" and {len(names) - NAMED} more" if len(names) > NAMED else "")
-            notes.append(f"the default tier does not hold {case} ({listed}); add a rule for {implied} to hold it")
-    return notes

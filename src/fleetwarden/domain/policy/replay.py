@@ -19,7 +19,6 @@ from fleetwarden.domain.policy.difference import (
     IMPLIED_KIND,
     IMPLIES,
     Effect,
-    Exemption,
     State,
     effects,
     restated,
@@ -141,7 +140,7 @@ class Replay:
         waives = frozenset({"window"} if request.break_glass else ())
         ruling = decide(self._policy, (), request, self._budgets, situation, recorded.at, waives=waives)
         for effect in _effects(request, recorded.numbers):
-            waived = waives | effect.waives(self._policy, ())
+            waived = waives | effect.waives
             implied = decide(self._policy, (), effect.request, self._budgets, Situation(), recorded.at, waives=waived)
             ruling = strictest(ruling, implied, effect)
         return ruling
@@ -153,10 +152,8 @@ def _effects(request: ActionRequest, numbers: Mapping[str, JsonValue]) -> Iterat
     total, count = request.evidence.facts.get("total"), request.params.get("replicas")
     if request.kind == Kind.SCALE:
         after = State(running=count != 0, count=count)
-        yield from effects(request, State(running=total != 0, count=total), after, declared=after)
+        yield from effects(request, State(running=total != 0, count=total), after)
         return
-    own_edit = request.is_manual and request.kind in (Kind.START, Kind.RESTART)
     for kind in kinds:
         implied = restated(request, Kind(kind), STAND_INS.get(kind, {}))
-        exemption = Exemption.DEFAULT_TIER if own_edit else Exemption.NONE
-        yield Effect(request=implied, description="as recorded", exemption=exemption)
+        yield Effect(request=implied, description="as recorded")

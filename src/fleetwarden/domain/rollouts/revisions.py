@@ -263,8 +263,8 @@ def _restarted(request: ActionRequest) -> list[Revision]:
     return [each.revision for each in named or known_from(facts) if each.replicas]
 
 
-def states(request: ActionRequest, service: Service, last_count: int | None) -> tuple[State, State, State]:
-    """Return the service's state before the request, after it, and as declared, for policy to compare.
+def states(request: ActionRequest, service: Service, last_count: int | None) -> tuple[State, State]:
+    """Return the service's state before the request and after it, for policy to compare.
 
     `last_count` is the last count that an action set. Before its first start, a service counts as declared.
     """
@@ -283,7 +283,7 @@ def states(request: ActionRequest, service: Service, last_count: int | None) -> 
         count=count if sets_count else before.count,
         revision=request.revision if starts_replicas(request) else None,
     )
-    return before, after, State(running=True, count=declared_count)
+    return before, after
 
 
 def _state_before(request: ActionRequest, service: Service, usual_count: int) -> State:

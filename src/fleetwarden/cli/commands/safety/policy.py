@@ -83,8 +83,6 @@ def _show(call: Call, found: PolicyFindings, in_force: dict[str, Any] | None) ->
     for warning in found.warnings:
         place = f"{warning.file}:{warning.line}" if warning.line else warning.file
         screen.line(f"{place}  warning: {warning.reason}", indent=4, tone="warn")
-    for note in found.notes:
-        screen.line(f"note: {note}", indent=4)
     stays = f"; the policy in force stays {_named(in_force)}" if in_force is not None else ""
     if found.problems:
         screen.line(f"{counted(len(found.problems), 'problem')}{stays}", indent=2, tone="bad")
@@ -110,7 +108,6 @@ def _as_json(found: PolicyFindings, in_force: dict[str, Any] | None) -> dict[str
         "valid": not found.problems,
         "problems": listed(found.problems),
         "warnings": listed(found.warnings),
-        "notes": list(found.notes),
         "rules": found.rules,
         "digest": found.digest or None,
         "in_force": None if in_force is None else {"digest": in_force.get("digest"), "source": in_force.get("source")},
