@@ -62,7 +62,7 @@ def read_selectors(
         found.problem(node, _EXPECTED)
         return ()
     sources = [source for parser in parsers.values() for source in getattr(parser, "discovers", ())]
-    flags = {  # the keys of a substrate block that a selector may switch on, with the source that has each
+    flags = {  # the keys of a substrate block that a selector may set, with the source that has each
         flag: source
         for parser in parsers.values()
         for source, own_flags in getattr(parser, "selector_flags", {}).items()

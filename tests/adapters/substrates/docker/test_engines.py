@@ -334,7 +334,7 @@ def test_a_hang_is_left_to_a_person_only_if_a_new_folder_has_replaced_its_data(b
         os.utime(folder / "uploads" / "rows", (1, 1))
     health = "--health-cmd=test -e /tmp/index.html", "--health-interval=500ms"
     container(bench, f"--volume={folder}:/data", *health)
-    service = bench.service(docker={"container": "app", "guard_folders": True})
+    service = bench.service(docker={"container": "app"})
     eventually(lambda: bench.see(service).status == "up")
     if "moved" in content:
         folder.rename(tmp_path / "moved")
@@ -358,7 +358,7 @@ def test_a_restart_on_a_new_folder_is_reported_until_the_old_one_is_back(bench, 
     (folder := tmp_path / "data").mkdir()
     (folder / "photo").write_text("old")
     rig.docker("run", "--detach", "--name=app", "--network=none", f"--volume={folder}:/data", IMAGE, "sleep", "600")
-    service = bench.service(docker={"container": "app", "guard_folders": True})
+    service = bench.service(docker={"container": "app"})
     if not has_shell:
         rig.docker("exec", "app", "sh", "-c", "rm $(which sh)")
     with closing(DockerFleetObserver(bench.environment, keep_images=True)) as observer:

@@ -229,7 +229,7 @@ class Compose(Engine):
 
     def block(self, shape):
         docker = {"compose": {"project": "shop", "service": shape.name}, "trust_clone": True}
-        docker |= {"guard_folders": True} if shape.bind and shape.guarded else {}
+        docker |= {} if shape.guarded else {"guard_folders": False}
         health = {"http": "http://{address}/", "start_grace_s": shape.start_period_s}
         return {"docker": docker | ({"health": health} if shape.probed_by == "plane" else {})}
 

@@ -57,7 +57,7 @@ class DockerSpec(Record):
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
     hooks: bool = False  # its labels may set a backup, which runs in its own container
     heal: bool = True  # otherwise only a person has it restarted
-    guard_folders: bool = False  # a replaced data folder holds up automatic starts, and is reported after others
+    guard_folders: bool = True  # a replaced data folder holds up automatic starts, and is reported after others
 
     substrate: ClassVar[str] = "docker"
     versions: ClassVar[Mapping[str, VersionSpec]] = {}
@@ -154,7 +154,7 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
         write_tag="write_tag" in keys and keys["write_tag"].value is True,
         hooks="hooks" in keys and keys["hooks"].value is True,
-        guard_folders="guard_folders" in keys and keys["guard_folders"].value is True,
+        guard_folders="guard_folders" not in keys or keys["guard_folders"].value is not False,
         heal="heal" not in keys or keys["heal"].value is not False,
     )
     for flag in ("registry_auth", "trust_clone", "write_tag", *_FLAGS):
