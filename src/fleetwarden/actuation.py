@@ -7,7 +7,7 @@ from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
 from fleetwarden.app.plugins.injection import set_drain_provider, set_fleet_actuator
-from fleetwarden.domain.actions import ActionExecution, Outcome
+from fleetwarden.domain.actions import ActionExecution, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
@@ -21,6 +21,7 @@ __all__ = [
     "DrainProvider",
     "DryRunActuator",
     "FleetActuator",
+    "Kind",
     "KubernetesActuator",
     "NotCalled",
     "Outcome",

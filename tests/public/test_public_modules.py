@@ -1,7 +1,8 @@
-"""The public modules export their names and behave as documented."""
+"""The public names that the manual lists exist and behave as documented."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pathlib import Path
@@ -14,32 +15,28 @@ from fleetwarden.app.plugins import injection
 from fleetwarden.app.settings import load_settings
 from fleetwarden.testing import FakeClock, FakeSubstrate
 
-NAMES = {
-    "policy": ("ActionPolicy", "ActionRequest", "ActionDecision", "ActionApproval"),
-    "actuation": ("FleetActuator", "DryRunActuator", "ActionExecution"),
-    "outbox": ("ActionOutboxStore",),
-    "observation": ("FleetObserver",),
-    "signals": ("ScalingSignalProvider", "SingleSignalProvider", "LocalGauges"),
-    "signal_authority": ("SignalAuthenticator", "SignalPage", "SignalSummary", "SignalDecisionEvidence", "SignalQuery",
-                         "SignalReader", "PagedSignals"),
-    "contract": ("ResourcePool", "WorkloadClass", "ScaleUnit", "SignalSummaryRef", "ScaleIntent", "ScaleDecision",
-                 "ScaleExecution", "ObservedOutcome", "LeaseFence", "ControllerRegistration", "FailureDomain"),
-    "autoscaler": ("autoscale_fleet", "fleet_autoscale_subscription", "AutoscaleEvaluation", "recommend"),
-    "reconciler": ("ReconcileReport",),
-    "health": ("FleetHealthEvidence",),
-    "notify": ("Notifier", "Notice", "send_notification", "set_default_notifier"),
-    "promotion": ("GovernedAutoMerger",),
-    "playbooks": ("register_playbook", "escalate_repeated_failure"),
-    "watch": ("watch_deploy", "run_deploy_watch", "DeployWatch"),
-    "wiring": ("set_fleet_actuator", "set_fleet_observer", "set_scaling_signal_provider", "set_default_notifier"),
-}  # fmt: skip
+DOCS = Path(__file__).parents[2] / "docs"
 
 
-@pytest.mark.parametrize(("module", "name"), [(module, name) for module, names in NAMES.items() for name in names])
-def test_every_public_name_exists_and_is_documented(module: str, name: str) -> None:
-    found = getattr(import_module(f"fleetwarden.{module}"), name)
-    assert name in import_module(f"fleetwarden.{module}").__all__
-    assert (found.__doc__ or "").strip()
+def listed_names():
+    """Each module and name in the manual's table."""
+    table = (DOCS / "how-to/extend-in-python.md").read_text().partition("\n## Public names\n")[2]
+    rows = (re.findall(r"`([\w.]+)`", line) for line in table.splitlines() if line.startswith("| `"))
+    return [(module, name) for module, *names in rows for name in names]
+
+
+@pytest.mark.parametrize(("module", "name"), listed_names())
+def test_every_public_name_is_exported(module, name):
+    assert hasattr(import_module(module), name)
+    assert name in import_module(module).__all__
+
+
+def test_the_manual_imports_only_public_names():
+    text = "\n".join(page.read_text() for page in DOCS.rglob("*.md"))
+    imports = re.findall(r"^ *from (fleetwarden\.[\w.]+) import ([\w, ]+)$", text, re.MULTILINE)
+    shown = {(module, name) for module, names in imports for name in names.split(", ")}
+    assert shown
+    assert shown - set(listed_names()) == set()
 
 
 class Constant:

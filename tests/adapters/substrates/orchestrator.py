@@ -8,9 +8,8 @@ from dataclasses import dataclass, field
 from itertools import count
 from types import MappingProxyType
 
-from fleetwarden.domain.actions import Kind, Outcome
-from fleetwarden.domain.errors import NotCalled
-from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
+from fleetwarden.actuation import Kind, NotCalled, Outcome
+from fleetwarden.observation import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
 from fleetwarden.substrates import Capabilities, judge
 
 CAPABILITIES = Capabilities(adopts=True, replica_restart=True, self_healing_s=120, async_rollout=True, replicas_max=50)
