@@ -68,11 +68,10 @@ def test_replicas_keep_running_the_outcome_is_settled_and_the_approval_holds(
         def states(kind):
             return [action["state"] for action in world.ask(f"/actions?target=web&kind={kind}")["items"]]
 
-        released = world.start(
-            [sys.executable, "-c", RELEASED_PLANE, "up"], until="Console ", PYTHONPATH=str(released_source)
-        )
+        of_release = {"PYTHONPATH": str(released_source)}  # for its plane and its CLI
+        released = world.start([sys.executable, "-c", RELEASED_PLANE, "up"], until="Console ", **of_release)
         eventually(lambda: states("start_service") == ["succeeded"])
-        world.json("action", "propose", "restart", "web", "--param", "replica=1", "--reason", "test")
+        world.json("action", "propose", "restart", "web", "--param", "replica=1", "--reason", "test", **of_release)
         eventually(lambda: states("restart_service") == ["recovery_pending"] and answers(port) and answers(port + 1))
         pids, pending = world.pids("web"), world.ask("/services/worker")["approval"]["short_id"]
         assert released.ends(signal.SIGTERM) == 0
