@@ -17,7 +17,7 @@ ALERTS, ROUNDS, NAMESPACES = 5_000, 15, 20
 def a_workload(number):
     namespace, name = f"team{number % NAMESPACES}", f"app{number // NAMESPACES}"
     spec = KubernetesSpec(cluster="main", context="main", namespace=namespace, workload_kind="Deployment", name=name)
-    return Service(name=f"{name}.{namespace}", substrate_spec=spec)
+    return Service(name=f"{name}.{namespace}", spec=spec)
 
 
 def crash_loop_of(service):

@@ -12,7 +12,7 @@ ALLOWED = (
     "testing/",
     "actuation.py",  # public exports
     "observation.py",
-    "domain/fleet.py",  # the released ProcessSpec and Service.process
+    "domain/fleet.py",  # ProcessSpec and Service.process
     "app/plugins/substrates.py",  # the list of built-in providers
     "app/settings/validators.py",  # the values of FLEET_ACTUATOR
 )
@@ -23,7 +23,7 @@ def names_a_substrate(node):
     match node:
         case ast.Constant(value=str(text)):
             return text in BUILT_IN
-        case ast.Attribute(attr="process" | "substrate_spec"):
+        case ast.Attribute(attr="process"):
             return ast.unparse(node.value) != "compiler"  # SQLAlchemy's
         case ast.ImportFrom(module=module, names=names):
             return module.startswith(PACKAGES) or any(alias.name == "ProcessSpec" for alias in names)

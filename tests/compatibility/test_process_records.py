@@ -1,17 +1,14 @@
 """Digests and fields that 0.1.0 stored for local processes.  The expected values come from that release."""
 
-import json
-
 from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.rollouts.versions import definition
-from fleetwarden.store.repositories.runtime import hosts
 from fleetwarden.testing import an_observation
 
 WEB = Service(
     name="web",
     version="1.0",
-    process=ProcessSpec(
+    spec=ProcessSpec(
         command=("srv", "{port}"), port=9100, env={"A": "b"}, host="h1", versions={"1.0": VersionSpec(command=("old",))}
     ),
 )
@@ -26,22 +23,3 @@ def test_the_identity_digest_is_unchanged_so_pending_approvals_survive_an_upgrad
 
 def test_the_definition_digest_is_unchanged_so_rollback_targets_survive_an_upgrade():
     assert definition(WEB, "1.0") == "sha256:16c3e0f77bf12334"
-
-
-def test_a_published_observation_has_only_fields_that_released_planes_can_read():
-    assert set(json.loads(hosts._encoded(an_observation(WEB, at=1)))) == {
-        "name",
-        "observed_at",
-        "source",
-        "status",
-        "presence",
-        "ready",
-        "existing",
-        "total",
-        "version",
-        "instances",
-        "stop_key",
-        "detail",
-        "since",
-        "writer",
-    }

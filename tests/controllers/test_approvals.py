@@ -192,7 +192,7 @@ def test_a_grant_names_one_declaration_and_does_not_carry_over_to_another(bench:
     bench.substrate.crash("web", 1)
     bench.look()
     assert first.process is not None
-    changed = msgspec.structs.replace(first, process=msgspec.structs.replace(first.process, command=("/srv/other",)))
+    changed = msgspec.structs.replace(first, spec=msgspec.structs.replace(first.process, command=("/srv/other",)))
     bench.files.declare(fleet=a_fleet(changed))
     voiced, _, why = bench.desk.grant(the(bench), by="ada", reason="go")
     assert (voiced, why) == (VoteResult.VOIDED, "web has a changed declaration")

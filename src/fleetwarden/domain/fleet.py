@@ -271,8 +271,7 @@ class Service(Record):
     desired: DesiredState = DesiredState.RUNNING
     replicas: int = 1
     version: str = ""
-    process: ProcessSpec | None = None  # a released field; the core reads `spec`
-    substrate_spec: SubstrateSpec | None = None  # the block of any other substrate; the core reads `spec`
+    spec: SubstrateSpec | None = None  # its substrate block
     replicas_unmanaged: bool = False  # `replicas` is not enforced: omitted for an adopted workload, or delegated
     delegated_to: str = ""  # the external controller mode that its substrate block names
     scaling: ScalingBlock | None = None
@@ -303,17 +302,17 @@ class Service(Record):
     @property
     def substrate(self) -> str:
         """The name of its substrate, or "" for a service that an injected observer and actuator serve."""
-        return "" if (spec := self.spec) is None else spec.substrate
+        return "" if self.spec is None else self.spec.substrate
 
     @property
-    def spec(self) -> SubstrateSpec | None:
-        """Its substrate block."""
-        return self.substrate_spec if self.process is None else self.process
+    def process(self) -> ProcessSpec | None:
+        """Its substrate block if it runs as local processes. Only that substrate reads it."""
+        return self.spec if isinstance(self.spec, ProcessSpec) else None
 
     @property
     def application(self) -> str:
         """Its Compose project, Swarm stack or namespace, or ""."""
-        return str(getattr(self.substrate_spec, "application", ""))
+        return str(getattr(self.spec, "application", ""))
 
     def quarantine_of(self, revision: Revision) -> str:
         """Why this revision is in quarantine, or ""."""
@@ -323,9 +322,7 @@ class Service(Record):
 
     def with_spec(self, spec: SubstrateSpec) -> Service:
         """A copy with this substrate block."""
-        if isinstance(spec, ProcessSpec):
-            return msgspec.structs.replace(self, process=spec, substrate_spec=None)
-        return msgspec.structs.replace(self, process=None, substrate_spec=spec)
+        return msgspec.structs.replace(self, spec=spec)
 
     @property
     def capabilities(self) -> Capabilities:

@@ -44,7 +44,7 @@ __all__ = [
 def a_service(name: str = "web", *, process: bool = False, **fields: Any) -> Service:
     """A live service with one replica.  `process`: as local processes; else an injected substrate serves it."""
     if process:
-        fields.setdefault("process", ProcessSpec(command=(f"/srv/{name}",), host="h1"))
+        fields.setdefault("spec", ProcessSpec(command=(f"/srv/{name}",), host="h1"))
     return Service(name=name, **fields)
 
 

@@ -134,7 +134,7 @@ def test_scaling_does_not_start_a_stopped_service(world: World) -> None:
 @pytest.mark.parametrize(("port", "told"), [(9098, "9100, which belongs to db"), (65_534, "does not exist")])
 def test_a_count_whose_ports_are_not_free_for_it_is_refused(world: World, port: int, told: str) -> None:
     ports = {"web": port, "db": 9100}
-    services = [Service(name=name, process=ProcessSpec(command=("x",), port=one)) for name, one in ports.items()]
+    services = [Service(name=name, spec=ProcessSpec(command=("x",), port=one)) for name, one in ports.items()]
     world.configuration.declare(fleet=a_fleet(*services))
     assert told in world.client().put("/services/web/override", json={"replicas": 3, "reason": "why"}).text
     assert told in propose(world, "scale_service", replicas=3)["detail"]

@@ -40,9 +40,7 @@ class Orchestrated:
 
 
 def test_the_gate_accepts_a_count_after_a_handover_to_this_plane(bench):
-    web = msgspec.structs.replace(
-        a_service("web", replicas=2), substrate_spec=Orchestrated(), delegated_to="external_hpa"
-    )
+    web = msgspec.structs.replace(a_service("web", replicas=2), spec=Orchestrated(), delegated_to="external_hpa")
     bench.files.declare(fleet=a_fleet(web))
 
     def scale(key):

@@ -141,7 +141,7 @@ def test_a_request_from_before_the_store_was_shared_holds_until_a_host_is_declar
 
 
 def on_host(name: str, host: str) -> Service:
-    return Service(name=name, process=ProcessSpec(command=("/srv/x",), host=host))
+    return Service(name=name, spec=ProcessSpec(command=("/srv/x",), host=host))
 
 
 def test_a_leader_judges_what_other_hosts_published_and_never_what_is_too_old(bench: Bench) -> None:

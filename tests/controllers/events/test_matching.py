@@ -32,11 +32,11 @@ CADVISOR = {"job": "cadvisor", "instance": "cadvisor:8080"}
 
 def on_kubernetes(service, namespace, name, kind="Deployment", cluster="main", **more):
     spec = KubernetesSpec(cluster=cluster, context=cluster, namespace=namespace, workload_kind=kind, name=name)
-    return Service(name=service, substrate_spec=spec, **more)
+    return Service(name=service, spec=spec, **more)
 
 
 def on_docker(name, **block):
-    return Service(name=name, substrate_spec=DockerSpec(**block))
+    return Service(name=name, spec=DockerSpec(**block))
 
 
 FLEET = (

@@ -150,5 +150,5 @@ def test_keys_of_several_lines_coloured_secrets_and_declared_ones_are_masked(sai
     substrate = FakeSubstrate(FakeClock(), "process")
     substrate.boot("web")
     substrate.said["web", 0] = said
-    found = capture.CaptureCollector({"process": substrate}).last_lines(Service(name="web", process=spec))
+    found = capture.CaptureCollector({"process": substrate}).last_lines(Service(name="web", spec=spec))
     assert found["instances"][0]["lines"] == kept

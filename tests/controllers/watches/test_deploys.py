@@ -221,7 +221,7 @@ def test_the_registry_says_what_is_irreversible_whatever_the_request_says(
 ) -> None:
     versions = {"1.0": VersionSpec(), "1.1": VersionSpec(), "2.0": VersionSpec(irreversible=True)}
     spec = ProcessSpec(command=("/srv/web",), host="h1", versions=versions)
-    service = msgspec.structs.replace(declare(bench, declared), process=spec)
+    service = msgspec.structs.replace(declare(bench, declared), spec=spec)
     bench.files.declare(fleet=a_fleet(service))
     request = a_request(service, kind=kind, params={"version": to}, source=Source.OPERATOR, requested_by="ada")
     [one] = bench.gate.admit([request], fence=None)
@@ -234,7 +234,7 @@ def test_the_registry_says_what_is_irreversible_whatever_the_request_says(
 def test_a_controllers_own_deploy_of_an_irreversible_version_says_so_in_its_params(bench: Bench) -> None:
     versions = {"1.0": VersionSpec(), "2.0": VersionSpec(irreversible=True)}
     spec = ProcessSpec(command=("/srv/web",), versions=versions)
-    service = msgspec.structs.replace(a_service(version="2.0"), process=spec)
+    service = msgspec.structs.replace(a_service(version="2.0"), spec=spec)
     seen = an_observation(service, at=1, instances=[an_instance(version="1.0")])
     need = converge(service, seen)
     assert isinstance(need, PlannedAction)

@@ -21,7 +21,7 @@ from tests.domain.incidents.situations import (
     situation,
 )
 
-PROCESS = {"process": ProcessSpec(command=("serve",))}
+PROCESS = {"spec": ProcessSpec(command=("serve",))}
 STOPPED = {"desired": DesiredState.STOPPED}
 CRASH, BACK = situation(0, seen(DOWN)), situation(10, seen(UP))
 REPEATED = Escalation(at=at(0), code=REPEATED_FAILURE, reason="refused")

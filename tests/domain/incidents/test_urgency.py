@@ -64,7 +64,7 @@ URGENCIES = {
     "a failed action": ([situation(0, seen(UP, DOWN), escalation=FAILED_ACTION)], "escalated", 0, PAGE),
     "a failed action on a healthy service": ([situation(0, seen(UP), escalation=FAILED_ACTION)], "escalated", 0, PAGE),
     "a lost observation": (
-        [situation(0, None, service={"process": ProcessSpec(command=("serve",))}, block=Cause.UNOBSERVED)],
+        [situation(0, None, service={"spec": ProcessSpec(command=("serve",))}, block=Cause.UNOBSERVED)],
         "unobserved",
         60,
         PAGE,

@@ -34,7 +34,7 @@ UP, DOWN, STARTING = InstanceStatus.UP, InstanceStatus.DOWN, InstanceStatus.STAR
 
 
 def declared(**changes: object) -> Service:
-    base = Service(name="web", replicas=2, version="1.0", process=ProcessSpec(command=("web",)), source="fleet.yml:3")
+    base = Service(name="web", replicas=2, version="1.0", spec=ProcessSpec(command=("web",)), source="fleet.yml:3")
     return msgspec.structs.replace(base, **changes)
 
 
@@ -179,7 +179,7 @@ def test_a_restart_is_not_needed_once_the_instance_is_up() -> None:
 def test_a_changed_declaration_is_another_action() -> None:
     service = declared()
     request = wish(service, Kind.RESTART, replica=1)
-    changed = declared(process=ProcessSpec(command=("other",)))
+    changed = declared(spec=ProcessSpec(command=("other",)))
     assert still_needed(request, changed, seen(UP, DOWN)) == "web has a changed declaration"
 
 

@@ -55,7 +55,7 @@ def test_a_paused_rollout_has_to_be_resumed_first():
 
 
 def test_a_process_needs_a_stored_or_declared_definition():
-    service = Service(name="web", process=ProcessSpec(command=("run",)))
+    service = Service(name="web", spec=ProcessSpec(command=("run",)))
     earlier, declared = (Revision(version="1", definition=each) for each in ("a", service.process.definition("1")))
     assert "undo the edit in fleet.yml" in cannot_restore(earlier, service, observed())
     assert cannot_restore(earlier, service, observed(revisions=(earlier,))) == ""

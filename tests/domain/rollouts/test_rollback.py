@@ -11,7 +11,7 @@ from fleetwarden.domain.rollouts.releases import Failure, FailureCause, History,
 from fleetwarden.domain.rollouts.rollback import Escalate, Restorable, stable
 from fleetwarden.store.sql.columns import document
 
-WEB = Service(name="web", process=ProcessSpec(command=("web",), versions=dict.fromkeys("1239", VersionSpec())))
+WEB = Service(name="web", spec=ProcessSpec(command=("web",), versions=dict.fromkeys("1239", VersionSpec())))
 CRASHED = Failure(cause=FailureCause.UNHEALTHY, at=5, text="down")
 FAILED = {"phase": Phase.ROLLED_BACK, "failure": CRASHED}
 

@@ -33,7 +33,7 @@ from fleetwarden.domain.rollouts.rollback_decision import (
 )
 
 FAILED_AT = 100 * SECOND
-WEB = Service(name="web", process=ProcessSpec(command=("web",), versions=dict.fromkeys("123", VersionSpec())))
+WEB = Service(name="web", spec=ProcessSpec(command=("web",), versions=dict.fromkeys("123", VersionSpec())))
 GOOD = Release(number=1, revision=Revision(version="1"), origin=Origin.DEPLOY, phase=Phase.PASSED, at=1, ready_at=1)
 SHOP = Members(application=Application(id="shop", members=(Member(name="web"), Member(name="queue"))))
 DOWN = ObservedInstance(id="0", status=InstanceStatus.DOWN, version="2", restarts=3)

@@ -58,7 +58,7 @@ def _with_hosts(plan: Plan) -> Plan:
         spec = (a_process(service) if service.scaling is None and rng.random() < 0.6 else service).process
         if spec is not None:
             host = rng.choice(("", *HOSTS))
-            services[index] = msgspec.structs.replace(service, process=msgspec.structs.replace(spec, host=host))
+            services[index] = msgspec.structs.replace(service, spec=msgspec.structs.replace(spec, host=host))
             started[index] = started[index] if host else 0
     return dataclasses.replace(
         plan,
@@ -108,7 +108,7 @@ def _versioned(service: Service, rng: Random) -> Service:
         version="1",
         mode=Mode.LIVE,
         desired=DesiredState.RUNNING,
-        process=msgspec.structs.replace(made.process, versions=listed),
+        spec=msgspec.structs.replace(made.process, versions=listed),
     )
 
 
@@ -116,4 +116,4 @@ def a_process(service: Service) -> Service:
     """The same service as a local process."""
     if service.process is not None:
         return service
-    return msgspec.structs.replace(service, process=a_service(service.name, process=True).process)
+    return msgspec.structs.replace(service, spec=a_service(service.name, process=True).process)

@@ -71,7 +71,7 @@ class Hosts:
         service = files.current().fleet.services[self._rng.choice(sorted(self.reported))]
         assert service.process is not None
         unpinned = msgspec.structs.replace(service.process, host="")
-        files.declare_service(msgspec.structs.replace(service, process=unpinned))
+        files.declare_service(msgspec.structs.replace(service, spec=unpinned))
         self._history.journal.line(f"{service.name} has no declared host from here on")
         self._history.wake()
         return True

@@ -116,7 +116,7 @@ class Remote(Planted):
     final = False
 
     def plan(self, plan: Plan) -> Plan:
-        services = tuple(msgspec.structs.replace(service, process=None, mode=Mode.LIVE) for service in plan.services)
+        services = tuple(msgspec.structs.replace(service, spec=None, mode=Mode.LIVE) for service in plan.services)
         nature = SubstrateTraits(in_process=False, lateness_s=self.lateness_s, final=self.final, start_s=1.0)
         tilted = dataclasses.replace(plan, services=services, natures={**plan.natures, "": nature})
         return super().plan(tilted)

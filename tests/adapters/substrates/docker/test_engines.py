@@ -190,7 +190,7 @@ def test_a_manual_stop_is_not_a_failure(bench, rig, verb, script):
 @pytest.mark.parametrize("fault", ["crash", "make_unhealthy"])
 def test_a_failure_triggers_a_pass_and_is_repaired(rig, tmp_path, fault):
     _, [name] = rig.compose("web", replicas=1)
-    service, triggered = Service(name="web", substrate_spec=DockerSpec(project="web", service="web")), []
+    service, triggered = Service(name="web", spec=DockerSpec(project="web", service="web")), []
     with closing(DockerFleetObserver({"DOCKER_HOST": rig.address}, on_change=triggered.append)) as observer:
         observer.observe([service], 0)
         triggered.clear()

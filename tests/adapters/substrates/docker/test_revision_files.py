@@ -20,7 +20,7 @@ from tests.histories.guarantees.story import Shape
 from tests.histories.guarantees.world import Build
 
 SHAPE, DAY_S = Shape("web", probed_by=""), 86_400
-WEB = Service(name="web", substrate_spec=DockerSpec(project="shop", service="web"), replicas_unmanaged=True)
+WEB = Service(name="web", spec=DockerSpec(project="shop", service="web"), replicas_unmanaged=True)
 
 
 class Process:

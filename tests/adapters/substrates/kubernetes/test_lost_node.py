@@ -17,7 +17,7 @@ from tests.adapters.substrates.kubernetes.test_usage import at
 
 NOW = int(datetime.fromisoformat(at(100)).timestamp()) * SECOND
 SPEC = KubernetesSpec(cluster="", context="", namespace="shop", workload_kind="Deployment", name="web")
-WEB = Service(name="web", substrate_spec=SPEC)
+WEB = Service(name="web", spec=SPEC)
 CONTAINERS = {"containers": [{"name": "main", "image": "web:2"}]}
 LOST = {"container_ready": True}  # the node controller changes only the pod's condition, and gives no reason
 GATED = {"container_ready": True, "reason": "ReadinessGatesNotReady"}

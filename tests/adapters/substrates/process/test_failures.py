@@ -330,7 +330,7 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import ProcessSpec, Service
 actuator = ProcessSubstrate(SystemClock(), fleet=sys.argv[1], host="h1", data=Path(sys.argv[2])).actuator
 for name in ("shell", "web"):
-    service = Service(name=name, process=ProcessSpec(command=("sleep", "600")))
+    service = Service(name=name, spec=ProcessSpec(command=("sleep", "600")))
     request = ActionRequest(kind="stop_service", target=name, source="operator", requested_by="test", key="k")
     print(name, actuator.refusal(request, service))
 """

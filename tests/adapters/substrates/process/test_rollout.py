@@ -100,7 +100,7 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
     spec = {"1.0": VersionSpec(), "1.1": VersionSpec(command=(*serving, "{port}", str(second)))}
     assert service.process is not None
     changed = msgspec.structs.replace(service.process, versions=spec)
-    new = msgspec.structs.replace(service, version="1.1", process=changed)
+    new = msgspec.structs.replace(service, version="1.1", spec=changed)
     assert yard.act(DEPLOY, new, version="1.1").ok
     assert yard.see(new).ready == 2
     assert yard.log(service, 0).splitlines()[-1] == "up while the other lives"
@@ -125,7 +125,7 @@ def test_a_rollout_stops_at_the_first_replica_that_does_not_come_up(
     before = yard.start(service)
     assert service.process is not None
     probed = msgspec.structs.replace(service.process, health=health)
-    new = msgspec.structs.replace(service, version="1.1", process=probed)
+    new = msgspec.structs.replace(service, version="1.1", spec=probed)
     outcome = yard.act(DEPLOY, new, version="1.1")
     assert (outcome.ok, outcome.code) == (False, "partial")
     assert said in outcome.detail
@@ -174,7 +174,7 @@ def test_a_version_that_left_the_registry_is_restarted_as_it_ran(yard: Yard) -> 
     yard.start(service)
     assert service.process is not None
     only = msgspec.structs.replace(service.process, versions={"1.1": VersionSpec()})
-    new = msgspec.structs.replace(service, version="1.1", process=only)
+    new = msgspec.structs.replace(service, version="1.1", spec=only)
     assert yard.act(RESTART, new).ok
     assert ran(yard, new) == ["1.0"]
 
@@ -193,7 +193,7 @@ def test_a_changed_command_under_the_same_version_is_told_and_a_restart_applies_
     yard.start(service)
     assert service.process is not None
     changed = msgspec.structs.replace(service.process, command=("sleep", "601"))
-    new = msgspec.structs.replace(service, process=changed)
+    new = msgspec.structs.replace(service, spec=changed)
     needs = converge(new, yard.see(new))
     assert isinstance(needs, NoAction)
     assert (needs.code, "#0, #1 runs an older definition" in needs.reason) == ("older_definition", True)
@@ -211,7 +211,7 @@ def test_how_it_is_probed_stopped_or_counted_is_no_part_of_the_definition(yard: 
     assert service.process is not None
     health = HealthCheck(kind=HealthKind.COMMAND, command=("true",))
     other = msgspec.structs.replace(service.process, health=health, stop_grace_s=1.0)
-    assert versions.older_definition(msgspec.structs.replace(service, process=other), yard.see(service)) is None
+    assert versions.older_definition(msgspec.structs.replace(service, spec=other), yard.see(service)) is None
 
 
 @pytest.mark.parametrize("when", ["after SIGTERM", "before spawn", "after spawn"])

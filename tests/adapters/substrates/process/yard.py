@@ -107,7 +107,7 @@ class Yard:
         in_block = {key: fields.pop(key) for key in list(fields) if key in ProcessSpec.__struct_fields__}
         in_block.setdefault("cwd", str(self.folder))
         in_block.setdefault("stop_grace_s", 5.0)
-        return Service(name=name, process=ProcessSpec(command=command, **in_block), **fields)
+        return Service(name=name, spec=ProcessSpec(command=command, **in_block), **fields)
 
     def call(
         self, kind: str, service: Service, *, key: str = "", deadline_s: float | None = None, **params: Any

@@ -65,7 +65,7 @@ class Replay:
 
 def judgements(recording):
     specs = {name: DockerSpec(**{"swarm" if name in SERVICES else "container": name}) for name in EXPECTED}
-    services = [Service(name=name, substrate_spec=spec, replicas_unmanaged=True) for name, spec in specs.items()]
+    services = [Service(name=name, spec=spec, replicas_unmanaged=True) for name, spec in specs.items()]
     with ExitStack() as stack:
         for each in Transport(Replay(recording)).patches():
             stack.enter_context(each)

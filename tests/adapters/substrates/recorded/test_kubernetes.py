@@ -40,7 +40,7 @@ EXPECTED = {name: case[-1] for name, case in CASES.items()}
 
 def observed(recording, name):
     spec = KubernetesSpec(cluster="test", context="test", namespace="test", workload_kind="Deployment", name=name)
-    service = Service(name=name, substrate_spec=spec)
+    service = Service(name=name, spec=spec)
     workload, pods = msgspec.json.decode(json.dumps(recording[name]), type=tuple[Workload, list[Pod]])
     return service, with_allowance(service, observation(service, workload, pods, recording["at"] * SECOND), (), ())
 

@@ -78,7 +78,7 @@ def resolved(service: Service, inventory: Inventory, revision: Revision) -> Serv
         launch = stored.launched
     health = health_of(service, inventory, revision)
     spec = msgspec.structs.replace(spec, versions={}, health=health, **msgspec.structs.asdict(launch))
-    return msgspec.structs.replace(service, version=revision.version, process=spec)
+    return msgspec.structs.replace(service, version=revision.version, spec=spec)
 
 
 def remember(
