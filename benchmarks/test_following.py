@@ -41,7 +41,7 @@ def test_polling(tmp_path, figures, services, images):
     def poll():
         fleet.clock.advance(2)
         fleet.plane.tick("fleet_reconciler")
-        fleet.plane.remedies.updates.operations.check(ADMIN)
+        fleet.plane.components.updates.operations.check(ADMIN)
         before = requests.value
         return cpu_ms(lambda: fleet.plane.tick("updates")), requests.value - before
 

@@ -65,13 +65,13 @@ def test_a_file_that_is_missing_at_a_restart_stays_in_force(site, name):
 OPTIONAL_FILES = {
     "playbooks.yml": (
         "playbooks: [{name: hands-off, on: [alertmanager], steps: [{notify: {text: down}}]}]",
-        lambda plane: [entry.name for entry in plane.remedies.playbooks.entries()],
+        lambda plane: [entry.name for entry in plane.components.playbooks.entries()],
     ),
     "signals.yml": (
         "signals: {cpu: {source: pushed, kind: queue, aggregation: fleet_total, unit: items}}",
         lambda plane: plane.autoscaling.sources.declared("web", "cpu"),
     ),
-    "events.yml": ("sources: {am: {kind: alertmanager}}", lambda plane: plane.remedies.events.file.current().sources),
+    "events.yml": ("sources: {am: {kind: alertmanager}}", lambda plane: plane.components.events.file.current().sources),
 }
 
 
@@ -94,7 +94,7 @@ def test_an_optional_file_that_was_removed_for_good_does_not_come_back(site, mon
     text, in_force = OPTIONAL_FILES["playbooks.yml"]
     site.write("playbooks.yml", f"version: 1\n{text}")
     site.restart()
-    monkeypatch.setattr(site.plane.remedies.playbooks.file, "grace_s", 0)
+    monkeypatch.setattr(site.plane.components.playbooks.file, "grace_s", 0)
     (site.folder / "playbooks.yml").unlink()
     site.run()
     site.restart()

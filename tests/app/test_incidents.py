@@ -49,7 +49,7 @@ class OnCall(Site):
         self.start(db={}, **{name: {"depends_on": ["db"]} for name in DEPENDANTS})
 
     def incidents(self):
-        views = self.plane.remedies.incidents.views
+        views = self.plane.components.incidents.views
         found = [views.show(ADMIN, each["id"]) for each in reversed(views.page(ADMIN, Page())["items"])]
         return [each for each in found if not each["merged_into"]]
 
@@ -67,7 +67,7 @@ class OnCall(Site):
         return []
 
     def deliver(self, sent, seconds):
-        self.plane.remedies.telling.channel.send = lambda target, message: sent.append((target.name, message))
+        self.plane.components.notifications.channel.send = lambda target, message: sent.append((target.name, message))
         self.run(seconds, passes=(*PASSES, "messages"))
 
     def approve(self):
@@ -224,7 +224,7 @@ def test_a_storm_is_one_incident_that_leads_through_the_breaker_and_the_approval
     [incident], [(severity, summary)] = fleet.incidents(), fleet.messages()
     assert (incident["kind"], incident["next_steps"][0]["action"], severity) == ("storm", "clear_breaker", "critical")
     assert summary.startswith("Storm: 12 services are failing (s00, s01, s02 and 9 more)")
-    fleet.plane.remedies.storms.clear(ADMIN, reason="fixed")
+    fleet.plane.components.storms.clear(ADMIN, reason="fixed")
     fleet.run(10)
     [incident] = fleet.incidents()
     assert (incident["next_steps"][0]["label"], len(incident["approvals"])) == ("Approve the 12 repairs", 12)
@@ -393,7 +393,7 @@ def test_a_spent_budget_offers_to_break_glass(fleet):
     )
     fleet.restart()
     fleet.plane.proposing.propose(ADMIN, kind="restart_service", target="web", params={}, reason="r", break_glass=True)
-    fleet.plane.remedies.telling.router.run()
+    fleet.plane.components.notifications.router.run()
     queued = fleet.plane.store.read(lambda tx: tx.deliveries.open("pager"))
     assert [(each.key, each.severity) for each in queued] == [
         (incident["key"], "critical"),
@@ -501,7 +501,9 @@ routes: [{kind: [incident, approval], to: [oncall]}, {kind: approval, to: [chat]
     fleet.policy(restart="approval_required")
     fleet.start(web={})
     sent, passes = [], (*PASSES, "messages")
-    fleet.plane.remedies.telling.channel.send = lambda target, message: sent.append((target.name, message.severity))
+    fleet.plane.components.notifications.channel.send = lambda target, message: sent.append(
+        (target.name, message.severity)
+    )
     fleet.substrate.crash("web", 0)
     fleet.run(40, passes=passes)
     fleet.approve()

@@ -45,7 +45,7 @@ def test_a_rollback_has_succeeded_only_after_its_watch(site):
     site.command("abort")
     site.until(lambda: site.progress()["message"].endswith("it was rolled back, and watch V-3 is running"), within_s=20)
     site.until(lambda: site.progress()["message"].endswith("its rollback has succeeded"), within_s=90, step=15)
-    site.plane.remedies.quarantining.clear(local_admin(), "web", reason="fixed")
+    site.plane.components.quarantining.clear(local_admin(), "web", reason="fixed")
     assert site.notices()[-1] == "web: local admin cleared the quarantine of version 2: fixed"
 
 

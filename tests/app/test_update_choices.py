@@ -22,7 +22,7 @@ def fleet(tmp_path):
 
 
 def choices(fleet):
-    return fleet.plane.remedies.updates.choices
+    return fleet.plane.components.updates.choices
 
 
 def rebuild(fleet, version):
@@ -30,7 +30,7 @@ def rebuild(fleet, version):
 
 
 def recent(fleet):
-    found = fleet.plane.remedies.updates.operations.list(ADMIN)["recent"]
+    found = fleet.plane.components.updates.operations.list(ADMIN)["recent"]
     return [(each["before"], each["after"], each["outcome"]) for each in found]
 
 

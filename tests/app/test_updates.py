@@ -82,7 +82,7 @@ class Fleet(Site):
         return pinned
 
     def updates(self):
-        return {each["service"]: each for each in self.plane.remedies.updates.operations.list(ADMIN)["items"]}
+        return {each["service"]: each for each in self.plane.components.updates.operations.list(ADMIN)["items"]}
 
     def state(self, name="web"):
         return self.updates()[name]["state"], self.updates()[name]["reason"]
@@ -117,7 +117,9 @@ def test_clearing_a_quarantine_is_judged_on_the_followers_that_it_releases(fleet
     fleet.push("2", broken=True)
     fleet.run(20)
     with pytest.raises(Refused, match="deploy_service on b"):
-        fleet.plane.remedies.quarantining.clear(replace(ADMIN, roles=("operator",), teams=("ext",)), "a", reason="test")
+        fleet.plane.components.quarantining.clear(
+            replace(ADMIN, roles=("operator",), teams=("ext",)), "a", reason="test"
+        )
 
 
 def test_clearing_a_quarantine_needs_the_role_for_each_group_that_it_releases(fleet):
@@ -125,7 +127,7 @@ def test_clearing_a_quarantine_needs_the_role_for_each_group_that_it_releases(fl
     fleet.push("2", broken=True)
     fleet.run(20)
     with pytest.raises(Forbidden, match="without a group"):
-        fleet.plane.remedies.quarantining.clear(replace(ADMIN, roles=("operator:staging",)), "a", reason="test")
+        fleet.plane.components.quarantining.clear(replace(ADMIN, roles=("operator:staging",)), "a", reason="test")
 
 
 def test_a_broken_image_reaches_one_of_twenty_and_the_next_good_one_reaches_all(fleet):
@@ -139,7 +141,7 @@ def test_a_broken_image_reaches_one_of_twenty_and_the_next_good_one_reaches_all(
     assert (fleet.deployed(), fleet.deployed(broken)) == (["s0"], ["s0"])
     assert {fleet.running(name) for name in names} == {f"{fleet.image}:latest"}
     assert {each["state"] for each in fleet.updates().values()} == {"failed"}
-    assert len(fleet.plane.remedies.incidents.views.page(ADMIN, Page())["items"]) == 1
+    assert len(fleet.plane.components.incidents.views.page(ADMIN, Page())["items"]) == 1
     refused = fleet.plane.proposing.propose(
         ADMIN, kind="deploy_service", target="s1", params={"version": broken}, reason="x"
     )
@@ -314,7 +316,7 @@ def test_retry_after_holds_also_against_a_check_and_a_restart(fleet):
     fleet.run()
     fleet.registry.fault, before = lambda _: None, len(fleet.registry.requests)
     fleet.restart()
-    assert not fleet.plane.remedies.updates.operations.check(ADMIN)["checking"]
+    assert not fleet.plane.components.updates.operations.check(ADMIN)["checking"]
     fleet.run(500, step=100)
     assert len(fleet.registry.requests) == before
     fleet.run(200, step=100)
@@ -324,10 +326,10 @@ def test_retry_after_holds_also_against_a_check_and_a_restart(fleet):
 def test_a_check_polls_once_for_all_services(fleet):
     fleet.start("a", "b", "c", interval_s=3600)
     fleet.registry.requests.clear()
-    assert fleet.plane.remedies.updates.operations.check(ADMIN)["checking"]
+    assert fleet.plane.components.updates.operations.check(ADMIN)["checking"]
     fleet.run()
     assert fleet.registry.requests == ["HEAD /v2/shop/manifests/latest"]
-    assert not fleet.plane.remedies.updates.operations.list(ADMIN)["checking"]
+    assert not fleet.plane.components.updates.operations.list(ADMIN)["checking"]
 
 
 @pytest.mark.parametrize("by_hand", [True, False])
@@ -367,7 +369,7 @@ def test_an_update_that_the_engine_fails_twice_is_held_until_a_check(fleet):
         fleet.clock.advance(1800)
     assert (len(tries), fleet.state()[0], "HTTP 500" in fleet.state()[1]) == (2, "held", True)
     del fleet.substrate.actuate
-    fleet.plane.remedies.updates.operations.check(ADMIN)
+    fleet.plane.components.updates.operations.check(ADMIN)
     fleet.run(30, step=5)
     assert fleet.running() == new
 
@@ -385,7 +387,7 @@ def test_a_failed_pull_is_an_error_that_pages_nobody_and_is_retried_later(fleet)
     for _ in range(2):
         fleet.clock.advance(1800)
         fleet.run(8)
-    assert (len(pulls), fleet.plane.remedies.incidents.views.page(ADMIN, Page())["items"]) == (3, [])
+    assert (len(pulls), fleet.plane.components.incidents.views.page(ADMIN, Page())["items"]) == (3, [])
 
 
 def test_a_failed_image_that_another_tool_has_released_is_listed_as_failed(fleet):
@@ -415,7 +417,7 @@ def test_a_cleared_quarantine_lets_the_image_be_tried_again(fleet):
     new = fleet.push("2", broken=True)
     fleet.run(30)
     fleet.substrate.broken.clear()
-    fleet.plane.remedies.quarantining.clear(ADMIN, "web", reason="the cause was elsewhere")
+    fleet.plane.components.quarantining.clear(ADMIN, "web", reason="the cause was elsewhere")
     fleet.run(60, step=5)
     assert fleet.running() == new
 
@@ -636,6 +638,6 @@ def test_a_held_update_is_announced_once_although_its_state_changes_meanwhile(fl
     fleet.run(6)
     assert fleet.state()[0] == "error"
     fleet.registry.fault = lambda _: None
-    fleet.plane.remedies.updates.operations.check(ADMIN)
+    fleet.plane.components.updates.operations.check(ADMIN)
     fleet.run(20)
     assert (fleet.state()[0], len([each for each in fleet.notices() if "is available" in each])) == ("available", 1)

@@ -151,7 +151,7 @@ class Plane:
         put, self._plugin_warnings = discovery.with_installed(injected(), settings.fleet_actuator)
         self._signals = readable(signals) or readable(discovery.signal_provider(settings.fleet_signal_provider))
         self.notifier: Notifier = notifier or put.notifier or JournalNotifier()
-        self.by_hand = self._by_hand = clock is not None
+        self.by_hand = clock is not None
         self._ending = False
         self._recover_at = 0.0  # monotonic
         self.clock: Clock = clock or SystemClock()
@@ -180,11 +180,11 @@ class Plane:
         kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
         watching = [*kept, *put.observers] if observers is None else observers
         sources = (*built.evidence, *watching, *served.values())
-        evidence = partial(substrates.evidence_of, sources, None if self._by_hand else self.clock)
+        evidence = partial(substrates.evidence_of, sources, None if self.by_hand else self.clock)
         self._capturing = CaptureCollector(evidence(), evidence(PATIENCE_S))
         self.sightings = ObservationCollector(
             self.store,
-            [observer if self._by_hand else DeadlineObserver(self.clock, observer) for observer in watching],
+            [observer if self.by_hand else DeadlineObserver(self.clock, observer) for observer in watching],
             max_age_s=evidence_age_s(settings),
             clock=self.clock,
             slow_s=settings.fleet_reconciler_interval,
@@ -228,7 +228,7 @@ class Plane:
             self.configuration,
             self.wakes,
             holder=self.holder,
-            by_hand=self._by_hand,
+            by_hand=self.by_hand,
             hung=self._hung,
         )
         self.shards = None if self.neighbours is None else self.neighbours.shards
@@ -239,7 +239,7 @@ class Plane:
         return self.loop.hung()
 
     def _bounded(self, actuator: FleetActuator) -> FleetActuator:
-        return actuator if self._by_hand else DeadlineActuator(self.clock, actuator)
+        return actuator if self.by_hand else DeadlineActuator(self.clock, actuator)
 
     def _ended(self, service: str) -> None:
         """Trigger a targeted pass when an instance exits. Called from the substrate's thread."""
@@ -253,7 +253,7 @@ class Plane:
         age = max(2.0 * settings.fleet_reconciler_interval, 30.0)
         self.supervision = DependencyHealthMonitor(store, max_age_s=age, envelope=self._health)
         self.supervision.configured(store.read(lambda tx: tx.now()), files.current())
-        self.sso = SingleSignOn(self.clock, store, settings, inline=self._by_hand)
+        self.sso = SingleSignOn(self.clock, store, settings, inline=self.by_hand)
         self.readiness = Readiness(self.supervision, files)
         shared = self.neighbours
         host = "" if shared is None else shared.host
@@ -317,8 +317,8 @@ class Plane:
             partial(self._dispatch, pool=self._rollout_pool),
             start_window_s=executor_limits(settings).fence_gap_max_s,
             watch_window_s=settings.deploy_watch_window,
-            patient=self._by_hand,
-            urgent_runner=None if self._by_hand else partial(self._dispatch, pool=self._repair_pool),
+            patient=self.by_hand,
+            urgent_runner=None if self.by_hand else partial(self._dispatch, pool=self._repair_pool),
         )
 
     def _executes(self, record: OutboxRecord) -> bool:
@@ -376,9 +376,9 @@ class Plane:
         self.push = ReconcileTrigger(
             self.clock, self.reconciler, self.wakes, self._reconciler_lease, self._publish_soon
         )
-        self.remedies = Components(self._context(self.push))
-        self.messages = self.remedies.telling.views
-        self.events = self.remedies.events.operations
+        self.components = Components(self._context(self.push))
+        self.messages = self.components.notifications.views
+        self.events = self.components.events.operations
         self._build_worker()
         if isinstance(source := self.configuration, SelectedConfiguration):
             source.observed, source.unchanged_s = self.sightings.last, self._substrates.unchanged_s
@@ -404,9 +404,9 @@ class Plane:
 
     def _build_rest(self) -> Rest | None:
         """Return None if another plane or program may write to the store, since this plane would not notice."""
-        if not self._owns_store or self._by_hand or not isinstance(self.store, SqliteStore):
+        if not self._owns_store or self.by_hand or not isinstance(self.store, SqliteStore):
             return None
-        rest = Rest(self.clock, busy=self.remedies.incidents.has_suspects)
+        rest = Rest(self.clock, busy=self.components.incidents.has_suspects)
         self.store.on_commit, self.sightings.on_change = rest.committed, rest.end
         return rest
 
@@ -426,7 +426,7 @@ class Plane:
             refusal=self.executor.refusal,
         )
         handlers = {APPROVED_ACTION: self.readiness.gated(self.stopping.in_order(self.desk.carry_out))}
-        for component in self.remedies.all:
+        for component in self.components.all:
             handlers.update(component.handlers())
         self.worker = Worker(self.store, handlers, holder=self.holder, lease_s=self.settings.fleet_lease_ttl_s * 4)
 
@@ -476,8 +476,8 @@ class Plane:
     def _subscriptions(self) -> list[Subscription]:
         """Return all periodic passes of the plane."""
         settings, shared = self.settings, self.neighbours  # one plane executes for the fleet, or one for each host
-        parts = self.remedies
-        files = (self.autoscaling.sources.file, parts.playbooks.file, parts.events.file, parts.telling.file)
+        parts = self.components
+        files = (self.autoscaling.sources.file, parts.playbooks.file, parts.events.file, parts.notifications.file)
         monitor = ConfigurationMonitor(
             self.store,
             self.configuration,
@@ -490,7 +490,7 @@ class Plane:
             polling(name=EXECUTOR, run=self._execute, shard="0" if shared is None else shared.host),
             polling(name="worker", run=lambda _: self.worker.run(), leased=False),
             Subscription(name="configuration", interval_s=settings.fleet_config_poll_s, run=self._reread, leased=False),
-            *(subscription for component in self.remedies.all for subscription in component.subscriptions()),
+            *(subscription for component in self.components.all for subscription in component.subscriptions()),
             Subscription(name=MONITOR, interval_s=5.0, run=lambda _: monitor.run(), leased=False, vital=False),
             polling(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
             polling(name=SEALER, run=self._seal, vital=False),
@@ -580,14 +580,14 @@ class Plane:
         self.stopping.enqueue_grants()
         self.executor.only_stops = self.neighbours is not None and self.stopping.pausing()
         settled, now = 0, self.clock.monotonic()
-        if self._by_hand or now >= self._recover_at:
+        if self.by_hand or now >= self._recover_at:
             settled = self.recovery.run(fence)
             self._recover_at = now + RECOVERY_GAP_S
         return settled + self.executor.run_prepared(fence)
 
     def _reread(self, _: LeaseFence | None) -> bool:
         self.autoscaling.sources.file.refresh()
-        for component in self.remedies.all:
+        for component in self.components.all:
             component.refresh()
         self.sso.providers.refresh()
         changed = self.configuration.refresh()
@@ -608,7 +608,7 @@ class Plane:
         return self.loop.watch_over()
 
     def _dispatch(self, job: Callable[[], None], pool: ThreadPoolExecutor | None = None) -> None:
-        if self._by_hand:
+        if self.by_hand:
             job()
         else:
             (pool or self.pool).submit(job)
@@ -636,14 +636,14 @@ class Plane:
             facts,
             self._substrates.unmanaged,
             lambda: (
-                [warning for component in self.remedies.all for warning in component.warnings()]
+                [warning for component in self.components.all for warning in component.warnings()]
                 + silent()
                 + self.sso.warnings()
             ),
             scaling=self.autoscaling.views,
             shards=self.shards,
             profile=(lambda _: None) if shared is None else shared.profile,
-            stale=self.remedies.monitoring.stale,
+            stale=self.components.monitoring.stale,
         )
         self.diagnosis = Diagnosis(
             self.store,
@@ -661,7 +661,7 @@ class Plane:
                 *examine_updates(tx),
                 *examine_deliveries(tx, self.messages.failed_tests()),
             ],
-            store_failure=self.remedies.monitoring.store_failure,
+            store_failure=self.components.monitoring.store_failure,
         )
 
     @cached_property
@@ -705,7 +705,7 @@ class Plane:
             self.sightings,
             self.gate,
             self.refusal,
-            self.remedies.updates.registry,
+            self.components.updates.registry,
             acting=self.acting,
         )
         self.wishes = OverrideOperations(
@@ -787,7 +787,7 @@ class Plane:
             self.shards.leave()
         for pool in (self.pool, self._rollout_pool, self._repair_pool):
             pool.shutdown(wait=ended, cancel_futures=True)
-        for component in self.remedies.all:
+        for component in self.components.all:
             component.close(wait=ended)
         self.trends.close()
         self.sso.close()

@@ -88,7 +88,7 @@ def test_a_new_next_step_does_not_take_the_place_of_the_old_one(fleet):
 
 def test_a_button_whose_requests_have_changed_needs_a_second_press(fleet):
     fleet.storm(12)
-    fleet.plane.remedies.storms.clear(local_admin(), reason="fixed")
+    fleet.plane.components.storms.clear(local_admin(), reason="fixed")
     fleet.run(40)
     with console(fleet, "/") as page:
         expect(page.get_by_role("button", name="Approve all 12")).to_be_visible()

@@ -88,11 +88,11 @@ class People:
         """Claim the action. An existing claim in our own name means that the response was lost."""
         action = self._outside(target)
         if action["state"] == "authorised":
-            self.plane.remedies.outside.claim(PIPELINE, action["action_id"])
+            self.plane.components.external.claim(PIPELINE, action["action_id"])
 
     def do_outside_deed(self, target: str) -> None:
         """Act, but only under a claim that is ours."""
-        action = self.plane.remedies.outside.show(PIPELINE, self._outside(target)["action_id"])
+        action = self.plane.components.external.show(PIPELINE, self._outside(target)["action_id"])
         assert (action["state"], action["claimed_by"]) == ("running", PIPELINE.person), action
         with (self.folder / "deeds").open("a", encoding="utf-8") as deeds:
             deeds.write(f"{OUTSIDE} {target}\n")
@@ -101,13 +101,13 @@ class People:
         """Report the result. A conflict means that it was already reported."""
         action = self._outside(target)
         try:
-            self.plane.remedies.outside.report(PIPELINE, action["action_id"], ok=True, detail="merged")
+            self.plane.components.external.report(PIPELINE, action["action_id"], ok=True, detail="merged")
         except Conflict as error:
             if error.code != "already_reported":
                 raise
 
     def _outside(self, target: str) -> dict[str, Any]:
-        action: dict[str, Any] = self.plane.remedies.outside.propose(
+        action: dict[str, Any] = self.plane.components.external.propose(
             PIPELINE, kind=OUTSIDE, target=target, params={}, reason="tests are green", key=target
         )
         return action

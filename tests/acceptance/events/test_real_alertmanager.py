@@ -86,7 +86,7 @@ def test_an_alert_arrives_once_and_its_end_closes_it(
 
 def test_polling_follows_the_routing_and_closes_an_alert_that_resolved_while_silenced(plane, exporter, tmp_path):
     made, address = plane
-    intake = made.remedies.events
+    intake = made.components.events
 
     def polled():
         intake.file.refresh()

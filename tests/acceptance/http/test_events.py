@@ -34,7 +34,7 @@ def declared(world: World, folder: Path) -> None:
     (folder / "old.key").write_text("second secret\n")
     (folder / "events.yml").write_text(EVENTS_YML)
     world.plane.tick("event_sources")
-    assert world.plane.remedies.events.file.problems == ()
+    assert world.plane.components.events.file.problems == ()
 
 
 def signed(key: str, body: bytes) -> str:

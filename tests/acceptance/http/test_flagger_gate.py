@@ -206,7 +206,7 @@ def test_without_a_revision_each_yes_of_policy_counts(world: World) -> None:
 
 def test_concurrent_identical_requests_are_decided_once(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN, a_gate(Tier.AUTO), rate=(2, 3600)))
-    gate = world.plane.remedies.gates._gate
+    gate = world.plane.components.gates._gate
     first, between = gate._gate, []
 
     class Slow:

@@ -111,7 +111,7 @@ class Fleet(Site):
 
     def notified(self):
         """The commands of the next steps of `web`'s incident, if somebody was notified of it."""
-        incident = self.plane.remedies.incidents.views.of_service(ADMIN, "web")
+        incident = self.plane.components.incidents.views.of_service(ADMIN, "web")
         return [step["command"] for step in incident["next_steps"]] if incident and incident["notified_at"] else []
 
     def type(self, command):

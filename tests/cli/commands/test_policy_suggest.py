@@ -97,7 +97,7 @@ def test_a_running_plane_analyses_once_for_the_command_and_the_console(shell, si
     page = browser.page("policy")
     assert report["summary"] in page
     assert report["findings"][0]["evidence"] in page
-    assert site.plane.remedies.suggestions.latest(local_admin())["report"]["at"] == report["at"]
+    assert site.plane.components.suggestions.latest(local_admin())["report"]["at"] == report["at"]
 
 
 @pytest.mark.deep

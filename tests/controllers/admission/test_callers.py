@@ -191,10 +191,10 @@ def test_commands_that_are_no_proposals_obey_the_rules_of_their_caller(site):
     for kind, command in [
         ("lift_freeze", lambda: plane.administration.thaw(BOT, reason="test")),
         ("set_freeze", lambda: plane.administration.freeze(BOT, reason="test", for_s=None)),
-        ("clear_storm", lambda: plane.remedies.storms.clear(BOT, reason="test")),
-        ("deploy_service", lambda: plane.remedies.rollout_control.command(BOT, "web", "promote")),
-        ("rollback_service", lambda: plane.remedies.rollout_control.command(BOT, "web", "abort")),
-        ("deploy_service", lambda: plane.remedies.quarantining.clear(BOT, "web", reason="test")),
+        ("clear_storm", lambda: plane.components.storms.clear(BOT, reason="test")),
+        ("deploy_service", lambda: plane.components.rollout_control.command(BOT, "web", "promote")),
+        ("rollback_service", lambda: plane.components.rollout_control.command(BOT, "web", "abort")),
+        ("deploy_service", lambda: plane.components.quarantining.clear(BOT, "web", reason="test")),
         ("scale_service", lambda: plane.handovers.hand_over(BOT, "web", to="native", reason="test")),
         ("resolve_drift", lambda: plane.wishes.reassert(BOT, "web", reason="test")),
     ]:
@@ -224,13 +224,15 @@ def test_external_actions_and_team_overrides_know_the_caller(site):
     site.plane.administration.put_override(local_admin(), "bots", rule, active=True)
     member = Caller(person="ci", token="ci:deploy", roles=("operator",), teams=("bots",))
     answers = [
-        site.plane.remedies.outside.propose(caller, kind="migrate", target=target, params={}, reason="test")
+        site.plane.components.external.propose(caller, kind="migrate", target=target, params={}, reason="test")
         for caller, target in ((member, "a"), (member, "b"), (ANN, "b"))
     ]
     assert [answer["decision"] for answer in answers] == ["queue_approval", "deny", "allow"]
 
     def retry():
-        return site.plane.remedies.outside.propose(member, kind="migrate", target="c", params={}, reason="r", key="c")
+        return site.plane.components.external.propose(
+            member, kind="migrate", target="c", params={}, reason="r", key="c"
+        )
 
     assert [retry()["state"] for _ in range(2)] == ["held", "held"]
     site.plane.approving.answer(local_admin(), answers[0]["approval_id"], decision="denied", reason="")

@@ -26,7 +26,7 @@ def deploys(site, rule):
 
 def promote(site, person, role, *teams, full=False):
     caller = Caller(person=person, token=person, roles=(role,), teams=teams)
-    return site.plane.remedies.rollout_control.command(caller, "web", "promote", full=full)["message"]
+    return site.plane.components.rollout_control.command(caller, "web", "promote", full=full)["message"]
 
 
 def test_a_return_to_the_stable_version_never_pauses(site):

@@ -54,7 +54,7 @@ def test_a_release_that_still_fails_its_check_is_kept_only_by_a_person(site):
     answer(site, "denied")
     site.until(lambda: any("is kept" in notice for notice in site.notices()), step=5)
     assert site.quarantined() == ["2"]
-    site.plane.remedies.quarantining.clear(local_admin(), "web", reason="the errors are known")
+    site.plane.components.quarantining.clear(local_admin(), "web", reason="the errors are known")
     assert site.progress()["state"] == "succeeded"
 
 

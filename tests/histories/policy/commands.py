@@ -140,14 +140,14 @@ class Sequence:
 
     def watched(self, name):
         self.declare_next_version(name)
-        return self.plane.remedies.rollout_control.command, "abort", {}
+        return self.plane.components.rollout_control.command, "abort", {}
 
     def quarantined(self, name):
         self.declare_next_version(name)
-        self.plane.remedies.rollout_control.command(local_admin(), name, "abort")
+        self.plane.components.rollout_control.command(local_admin(), name, "abort")
         self.converge()
         self.pass_watches()
-        return self.plane.remedies.quarantining.clear, {}
+        return self.plane.components.quarantining.clear, {}
 
     def declare_next_version(self, name):
         services = dict(self.world.configuration.current().fleet.services)
@@ -188,7 +188,7 @@ class Sequence:
                 self.plane.wishes.reassert(local_admin(), name, reason="test")
         self.converge()
         for quarantine in self.plane.store.read(lambda tx: tx.quarantines.standing()):
-            self.plane.remedies.quarantining.clear(local_admin(), quarantine.service, reason="test")
+            self.plane.components.quarantining.clear(local_admin(), quarantine.service, reason="test")
             self.converge()
         self.pass_watches()
         assert not self.pending()
@@ -291,7 +291,7 @@ class Sequence:
         assert {(each.scope, each.value) for each in active} == self.freezes
 
     def control(self, caller):
-        parts, name = self.plane.remedies, self.rng.choice(sorted(GROUPS))
+        parts, name = self.plane.components, self.rng.choice(sorted(GROUPS))
         kind, targets, *call = self.rng.choice(
             [
                 ("clear_storm", covered("all", ""), parts.storms.clear),

@@ -52,11 +52,11 @@ def freeze(**scope):
 
 
 def rollout(command):
-    return lambda plane, caller: plane.remedies.rollout_control.command(caller, "web", command)
+    return lambda plane, caller: plane.components.rollout_control.command(caller, "web", command)
 
 
 def choice(command):
-    return lambda plane, caller: getattr(plane.remedies.updates.choices, command)(caller, "web")
+    return lambda plane, caller: getattr(plane.components.updates.choices, command)(caller, "web")
 
 
 # The request of a case, the kind that rules name, and the same command on the plane.
@@ -74,7 +74,7 @@ CASES = [
         "lift_freeze",
         lambda plane, caller: plane.administration.thaw(caller, scope="all", **TEST),
     ),
-    ({"command": "storm clear"}, "clear_storm", lambda plane, caller: plane.remedies.storms.clear(caller, **TEST)),
+    ({"command": "storm clear"}, "clear_storm", lambda plane, caller: plane.components.storms.clear(caller, **TEST)),
     ({"command": "adopt"}, "resolve_drift", lambda plane, caller: plane.wishes.adopt(caller, "web", **TEST)),
     ({"command": "reassert"}, "resolve_drift", lambda plane, caller: plane.wishes.reassert(caller, "web", **TEST)),
     *(({"command": f"rollout {each}"}, "deploy_service", rollout(each)) for each in ("pause", "resume", "promote")),
@@ -83,12 +83,12 @@ CASES = [
     (
         {"command": "quarantine clear"},
         "deploy_service",
-        lambda plane, caller: plane.remedies.quarantining.clear(caller, "web", **TEST),
+        lambda plane, caller: plane.components.quarantining.clear(caller, "web", **TEST),
     ),
     (
         {"command": "snapshots remove"},
         "rollback_service",
-        lambda plane, caller: plane.remedies.snapshots.remove(caller, "web", "s1"),
+        lambda plane, caller: plane.components.snapshots.remove(caller, "web", "s1"),
     ),
     (
         {"command": "handover"},
@@ -108,12 +108,12 @@ CASES = [
     (
         {"command": "action claim", "kind": "migrate"},
         "migrate",
-        lambda plane, caller: plane.remedies.outside.claim(caller, "D-3"),
+        lambda plane, caller: plane.components.external.claim(caller, "D-3"),
     ),
     (
         {"command": "action result", "kind": "migrate"},
         "migrate",
-        lambda plane, caller: plane.remedies.outside.report(caller, "D-3", ok=True, detail="", code=None),
+        lambda plane, caller: plane.components.external.report(caller, "D-3", ok=True, detail="", code=None),
     ),
 ]
 

@@ -150,10 +150,10 @@ class SteppedSite:
         return self.progress(name)
 
     def progress(self, name="web"):
-        return self.plane.remedies.rollout_progress.of(local_admin(), name)
+        return self.plane.components.rollout_progress.of(local_admin(), name)
 
     def command(self, command, name="web", **options):
-        return self.plane.remedies.rollout_control.command(local_admin(), name, command, **options)["message"]
+        return self.plane.components.rollout_control.command(local_admin(), name, command, **options)["message"]
 
     def propose(self, kind, name="web", **params):
         return self.plane.proposing.propose(

@@ -28,7 +28,7 @@ __all__ = ["Components"]
 
 
 class Components:
-    """The plane runs `all`; entry points use the named attributes, which were released under `Plane.remedies`."""
+    """The plane runs `all`; entry points use the named attributes."""
 
     def __init__(self, parts: ComponentContext) -> None:
 
@@ -43,23 +43,23 @@ class Components:
         self.rollout_progress = RolloutProgress(
             parts.store, parts.configuration, parts.sightings, parts.reconciler.standing
         )
-        self.watching = Rollouts(parts)
+        self.rollouts = Rollouts(parts)
         self.events = EventIntake(parts)
         self.playbooks = Playbooks(parts)
-        self.outside = ExternalOperations(parts)
-        self.gates = RolloutGates(parts, self.outside.desk)
+        self.external = ExternalOperations(parts)
+        self.gates = RolloutGates(parts, self.external.desk)
         self.suggestions = SuggestionOperations(parts)
         self.incidents = Incidents(parts)
         self.updates = Updates(parts)
-        self.telling = Notifications(parts)
-        self.monitoring = SelfMonitoring(parts, self.telling)
+        self.notifications = Notifications(parts)
+        self.monitoring = SelfMonitoring(parts, self.notifications)
         self.all: Sequence[Component] = (
-            self.watching,
+            self.rollouts,
             self.incidents,
             self.updates,
-            self.telling,
+            self.notifications,
             self.events,
-            self.outside,
+            self.external,
             self.playbooks,
             self.suggestions,
             self.monitoring,

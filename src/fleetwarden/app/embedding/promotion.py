@@ -67,7 +67,7 @@ class PlaneActions:
     """External actions on an in-process plane, attributed to `person`."""
 
     def __init__(self, plane: Plane, person: str, *, role: Role = Role.OPERATOR) -> None:
-        self._outside = plane.remedies.outside
+        self._outside = plane.components.external
         self._caller = Caller(person=person, token="", roles=(role.value,))
 
     def propose(

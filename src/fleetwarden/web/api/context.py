@@ -82,7 +82,7 @@ class ServedPlane(Protocol):
     shadows: ShadowReports
     events: EventOperations
     diagnosis: Diagnosis
-    remedies: Components
+    components: Components
     messages: NotificationOperations
 
     @property

@@ -96,7 +96,7 @@ def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
                 if isinstance(values := read(plane, caller, query), Response):
                     return values
                 status = values.pop("status", None) or plane.fleet.plane_status(caller)
-                breakers = plane.remedies.storms.status(caller)["open"]
+                breakers = plane.components.storms.status(caller)["open"]
             except SignInEnded as error:
                 return render(request, "login.html", refusal=describe_error(error), back=back)
             except Unauthenticated:
@@ -108,7 +108,7 @@ def _page(path: str, template: str = "") -> Callable[[Reader], Reader]:
                 "status": status,
                 "breakers": breakers,
                 "now": status["at"],
-                "follows": plane.remedies.updates.in_use(),
+                "follows": plane.components.updates.in_use(),
                 "declared": plane.fleet.declares,
                 "user": caller,
                 "Role": Role,
@@ -139,7 +139,7 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
         {name: query.get(name, "") for name in ("state", "group", "host", "sort")},
     )
     status = plane.fleet.overview(caller, search=query.get("q", ""), offset=offset, limit=SERVICES_SHOWN, **filters)
-    opened = plane.remedies.incidents.views.page(caller, Page(state="open"))["items"]
+    opened = plane.components.incidents.views.page(caller, Page(state="open"))["items"]
     opened.sort(
         key=lambda each: (each["state"] != "open", all(step["action"] == "inspect" for step in each["next_steps"]))
     )
@@ -160,7 +160,7 @@ def fleet(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Value
 
 @_page("/updates", "updates.html")
 def updates(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
-    found, status = plane.remedies.updates.operations.list(caller), plane.fleet.plane_status(caller)
+    found, status = plane.components.updates.operations.list(caller), plane.fleet.plane_status(caller)
     names = plane.versions.names(caller, [each["service"] for each in found["items"]])
     return {**found, "status": status, "names": names, "pending": Steps(plane, caller, status).pending}
 
@@ -172,14 +172,14 @@ def _updates(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, An
 
 def _followers(plane: ServedPlane, caller: Caller) -> Mapping[str, Mapping[str, Any]]:
     """Return the update state of each service that follows a registry."""
-    updates = plane.remedies.updates
+    updates = plane.components.updates
     items = updates.operations.list(caller, named=False)["items"] if updates.in_use() else ()
     return {each["service"]: each for each in items}
 
 
 @_page("/incidents", "incidents.html")
 def incidents(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    views, status = plane.remedies.incidents.views, plane.fleet.plane_status(caller)
+    views, status = plane.components.incidents.views, plane.fleet.plane_status(caller)
     before, steps = _number(query, "before") or None, Steps(plane, caller, status)
     opened = views.page(caller, Page(state="open", before=_number(query, "open_before") or None, limit=RECORDS_SHOWN))
     return {
@@ -193,7 +193,7 @@ def incidents(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> V
 
 @_page("/incidents/{id}", "incident.html")
 def incident(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    views, status = plane.remedies.incidents.views, plane.fleet.plane_status(caller)
+    views, status = plane.components.incidents.views, plane.fleet.plane_status(caller)
     item = asked = views.show(caller, query["id"])
     for _ in range(MERGES_MAX):  # the link in an earlier notification leads straight to the current next step
         if item["merged_into"]:
@@ -206,13 +206,13 @@ def incident(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Va
 
 @_page("/incidents/{id}/markdown")
 def incident_as_markdown(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Response:
-    item = plane.remedies.incidents.views.show(caller, query["id"])
+    item = plane.components.incidents.views.show(caller, query["id"])
     return _download(markdown(item), f"{item['id']}.md", "text/markdown")
 
 
 @_page("/services/{name}", "service.html")
 def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    name, views = query["name"], plane.remedies.incidents.views
+    name, views = query["name"], plane.components.incidents.views
     item, recent = plane.fleet.service(caller, name), Page(target=name, limit=RECORDS_SHOWN)
     status = plane.fleet.plane_status(caller)
     actions = _with_watches(plane, caller, plane.lists.page(caller, "actions", recent)["items"])
@@ -233,12 +233,12 @@ def service(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Val
         "versions": (versions := plane.versions.of(caller, name)),
         "names": versions.get("version_names", {}),
         "releases": plane.versions.releases(caller, name),
-        "snapshots": plane.remedies.snapshots.by_service(caller, name).get(name, ()),
+        "snapshots": plane.components.snapshots.by_service(caller, name).get(name, ()),
         "chart": {"series": plane.trends.of(caller, name, span_s), "marks": marks},
         "figures": figures,
         "usage_problem": usage_problem,
         "quarantined": _quarantined(plane, caller, name),
-        "rollout": plane.remedies.rollout_progress.of(caller, name, fresh=False)
+        "rollout": plane.components.rollout_progress.of(caller, name, fresh=False)
         if plane.fleet.declares(name)
         else None,
         "history": records.history(entries, actions, views.page(caller, recent)["items"])[:HISTORY_SHOWN],
@@ -379,7 +379,7 @@ def record(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Valu
 
 def _output_after(plane: ServedPlane, caller: Caller, deploy: Values) -> Mapping[str, Any] | None:
     """The last output of the version that a failed deploy started, from its incident."""
-    views, version = plane.remedies.incidents.views, deploy["params"].get("version", "")
+    views, version = plane.components.incidents.views, deploy["params"].get("version", "")
     for each in views.page(caller, Page(target=deploy["target"], limit=RECORDS_SHOWN))["items"]:
         if (each["resolved_at"] or deploy["at"]) >= deploy["at"]:
             item = views.show(caller, each["id"])
@@ -391,7 +391,7 @@ def _output_after(plane: ServedPlane, caller: Caller, deploy: Values) -> Mapping
 
 @_page("/policy", "policy.html")
 def policy(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Values:
-    suggestions = plane.remedies.suggestions.latest(caller)
+    suggestions = plane.components.suggestions.latest(caller)
     return {
         "policy": plane.fleet.policy(caller),
         "suggestions": suggestions,

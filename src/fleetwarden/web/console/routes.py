@@ -179,20 +179,20 @@ def _reason(form: Form) -> str:
 
 @_form("/page/breaker")
 def _clear_breaker(request: Request, caller: Caller, form: Form) -> str:
-    plane_of(request).remedies.storms.clear(caller, reason=_reason(form))
+    plane_of(request).components.storms.clear(caller, reason=_reason(form))
     return "The circuit breaker is cleared. Repairs resume."
 
 
 @_form("/page/updates")
 def _check_updates(request: Request, caller: Caller, _: Form) -> str:
-    plane_of(request).remedies.updates.operations.check(caller)
+    plane_of(request).components.updates.operations.check(caller)
     return "The registries are being asked."
 
 
 @_form("/page/update")
 def _choose_update(request: Request, caller: Caller, form: Form) -> str:
     """Skip a service's available update, or pause or resume its updates."""
-    choices, name = plane_of(request).remedies.updates.choices, form.get("target", "")
+    choices, name = plane_of(request).components.updates.choices, form.get("target", "")
     match form.get("choice"):
         case "skip":
             return f"{choices.skip(caller, name, image=form.get('image', ''))['message']}."
@@ -206,7 +206,7 @@ def _choose_update(request: Request, caller: Caller, form: Form) -> str:
 @_form("/page/quarantine")
 def _clear_quarantine(request: Request, caller: Caller, form: Form) -> str:
     name = form.get("target", "")
-    cleared = plane_of(request).remedies.quarantining.clear(caller, name, reason=_reason(form))["items"]
+    cleared = plane_of(request).components.quarantining.clear(caller, name, reason=_reason(form))["items"]
     return f"{name} {', '.join(each['version'] for each in cleared)} is no longer in quarantine."
 
 
@@ -253,7 +253,7 @@ def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
 @_form("/page/rollout")
 def _command_rollout(request: Request, caller: Caller, form: Form) -> str:
     """Pause, resume, promote, abort or accept a rollout."""
-    control, reason = plane_of(request).remedies.rollout_control, _reason(form)[:REASON_MAX]
+    control, reason = plane_of(request).components.rollout_control, _reason(form)[:REASON_MAX]
     return f"{control.command(caller, form.get('target', ''), form.get('command', ''), reason=reason)['message']}."
 
 

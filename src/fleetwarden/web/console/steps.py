@@ -78,7 +78,7 @@ class Steps:
             case Remedy.LIFT_FREEZE:
                 return not (step["freezes"] or self._status["freeze_file"])
             case Remedy.CLEAR_BREAKER:
-                return not plane.remedies.storms.status(caller)["open"]
+                return not plane.components.storms.status(caller)["open"]
             case Remedy.CLEAR_QUARANTINE:
                 found = plane.lists.page(caller, "quarantines", Page(target=name, limit=100))["items"]
                 return not any(each["stands"] for each in found)
@@ -128,7 +128,7 @@ class Steps:
         elif "approvals" in incident:
             ids = incident["approvals"]
         else:
-            ids = self._plane.remedies.incidents.views.show(self._caller, incident["id"])["approvals"]
+            ids = self._plane.components.incidents.views.show(self._caller, incident["id"])["approvals"]
         pending = [self.pending[each] for each in ids if each in self.pending]
         granted = [each for each in pending if not each["refusal"]]
         kinds = Counter(act(each["kind"]) for each in granted)

@@ -60,7 +60,7 @@ def propose_action(caller: AnyCaller, plane: Plane, body: Annotated[Proposal, js
 
     Body: `{kind, target, params?, reason, idempotency_key?, break_glass?}`. Role: operator, `break_glass` admin.
     """
-    proposer = plane.proposing if body.kind in ACTUATED_KINDS else plane.remedies.outside
+    proposer = plane.proposing if body.kind in ACTUATED_KINDS else plane.components.external
     proposed = proposer.propose(
         caller,
         kind=body.kind,

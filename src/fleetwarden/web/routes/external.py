@@ -139,7 +139,7 @@ def show_action(caller: AnyCaller, plane: Plane, id: AnyActionId) -> Response:  
     Role: viewer.
     """
     if id.strip()[:1].upper() in ("D", "A"):
-        return answer(plane.remedies.outside.show(caller, id))
+        return answer(plane.components.external.show(caller, id))
     return answer(plane.lists.show(caller, "actions", id))
 
 
@@ -154,7 +154,7 @@ def claim_action(caller: AnyCaller, plane: Plane, id: OutsideId) -> Response:  #
 
     Body: `{}`. Role: operator.
     """
-    return answer(plane.remedies.outside.claim(caller, id))
+    return answer(plane.components.external.claim(caller, id))
 
 
 @router.post("/actions/{id}/result", response_model=OutsideAction, openapi_extra=documented(Result))
@@ -168,7 +168,7 @@ def report_action(
 
     Body: `{ok, detail?, code?}`. Role: operator.
     """
-    outside = plane.remedies.outside
+    outside = plane.components.external
     return answer(outside.report(caller, id, ok=body.ok, detail=body.detail, code=body.code))
 
 
@@ -187,5 +187,5 @@ def ask_gate(request: Request, plane: Plane, body: Annotated[FlaggerHook, json_b
     given = request.headers.get("authorization", "")
     caller = caller_by(plane, given or f"Bearer {token_of(metadata)}")
     hook = Hook(name=body.name, namespace=body.namespace, phase=body.phase, checksum=body.checksum, metadata=metadata)
-    result = plane.remedies.gates.ask(caller, hook)
+    result = plane.components.gates.ask(caller, hook)
     return answer(result, status=200 if result["go"] else 403)

@@ -34,7 +34,7 @@ def list_incidents(caller: AnyCaller, plane: Plane, request: Request) -> Respons
 
     Role: viewer.
     """
-    return answer(plane.remedies.incidents.views.page(caller, page_from(request, _FILTERS, _STATES)))
+    return answer(plane.components.incidents.views.page(caller, page_from(request, _FILTERS, _STATES)))
 
 
 @router.get("/incidents/{id}", response_model=incidents.IncidentDetail, dependencies=[Depends(no_query)])
@@ -43,7 +43,7 @@ def show_incident(caller: AnyCaller, plane: Plane, id: IncidentId) -> Response: 
 
     Role: viewer.
     """
-    return answer(plane.remedies.incidents.views.show(caller, id))
+    return answer(plane.components.incidents.views.show(caller, id))
 
 
 @router.get("/incidents/{id}/markdown", response_class=Markdown, dependencies=[Depends(no_query)])
@@ -52,4 +52,4 @@ def export_incident(caller: AnyCaller, plane: Plane, id: IncidentId) -> Response
 
     Role: viewer.
     """
-    return Markdown(markdown(plane.remedies.incidents.views.show(caller, id)))
+    return Markdown(markdown(plane.components.incidents.views.show(caller, id)))

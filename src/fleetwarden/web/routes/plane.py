@@ -60,7 +60,7 @@ def examine(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    of_services = [*examine_services(plane.fleet, caller), *examine_snapshots(plane.remedies.snapshots, caller)]
+    of_services = [*examine_services(plane.fleet, caller), *examine_snapshots(plane.components.snapshots, caller)]
     return answer(plane.diagnosis.examine(caller, of_services))
 
 

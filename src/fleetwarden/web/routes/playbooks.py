@@ -49,4 +49,4 @@ def list_playbooks(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.remedies.playbooks.listed(caller))
+    return answer(plane.components.playbooks.listed(caller))

@@ -87,7 +87,7 @@ def get_suggestions(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.remedies.suggestions.latest(caller))
+    return answer(plane.components.suggestions.latest(caller))
 
 
 @router.post("/policy/suggestions", response_model=PolicySuggestions)
@@ -96,7 +96,7 @@ def refresh_suggestions(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.remedies.suggestions.latest(caller, refresh=True))
+    return answer(plane.components.suggestions.latest(caller, refresh=True))
 
 
 @router.get("/policy/overrides/{id}", response_model=core.Override)

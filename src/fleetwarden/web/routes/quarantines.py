@@ -36,4 +36,4 @@ def clear_quarantine(
 
     Body: `{reason}`. Role: operator.
     """
-    return answer(plane.remedies.quarantining.clear(caller, name, reason=body.reason))
+    return answer(plane.components.quarantining.clear(caller, name, reason=body.reason))

@@ -36,7 +36,7 @@ def show_rollout(caller: AnyCaller, plane: Plane, name: Name) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.remedies.rollout_progress.of(caller, name))
+    return answer(plane.components.rollout_progress.of(caller, name))
 
 
 @router.post("/services/{name}/rollout/{command}", response_model=Commanded, openapi_extra=documented(RolloutCommand))
@@ -52,7 +52,7 @@ def command_rollout(
     409: `no_rollout`, `not_paused`, `no_steps`. Body: `{reason?, full?}`. Role: operator.
     """
     return answer(
-        plane.remedies.rollout_control.command(caller, name, command, reason=body.reason or "", full=body.full)
+        plane.components.rollout_control.command(caller, name, command, reason=body.reason or "", full=body.full)
     )
 
 
@@ -62,7 +62,7 @@ def list_snapshots(caller: AnyCaller, plane: Plane, name: Name) -> Response:
 
     409: `not_served`. Role: viewer.
     """
-    return answer(plane.remedies.snapshots.list(caller, name))
+    return answer(plane.components.snapshots.list(caller, name))
 
 
 @router.delete("/services/{name}/snapshots/{id}", response_model=snapshots.Snapshots, dependencies=[Depends(no_query)])
@@ -71,4 +71,4 @@ def remove_snapshot(caller: AnyCaller, plane: Plane, name: Name, id: Name) -> Re
 
     Role: operator.
     """
-    return answer(plane.remedies.snapshots.remove(caller, name, id))
+    return answer(plane.components.snapshots.remove(caller, name, id))

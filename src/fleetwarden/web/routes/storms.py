@@ -49,7 +49,7 @@ def show_storm(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.remedies.storms.status(caller))
+    return answer(plane.components.storms.status(caller))
 
 
 @router.post("/storm/clear", response_model=StormStatus, openapi_extra=documented(StormClear))
@@ -58,4 +58,4 @@ def clear_storm(caller: AnyCaller, plane: Plane, body: Annotated[StormClear, jso
 
     Body: `{reason}`. Role: operator.
     """
-    return answer(plane.remedies.storms.clear(caller, reason=body.reason))
+    return answer(plane.components.storms.clear(caller, reason=body.reason))

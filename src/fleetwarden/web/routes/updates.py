@@ -33,7 +33,7 @@ def list_updates(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    return answer(plane.remedies.updates.operations.list(caller))
+    return answer(plane.components.updates.operations.list(caller))
 
 
 @router.post("/updates/check", response_model=updates.Updates)
@@ -42,7 +42,7 @@ def check_updates(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: operator.
     """
-    return answer(plane.remedies.updates.operations.check(caller))
+    return answer(plane.components.updates.operations.check(caller))
 
 
 @router.post("/services/{name}/updates/skip", response_model=updates.Chosen, openapi_extra=documented(UpdateSkip))
@@ -53,7 +53,7 @@ def skip_update(
 
     Body: `{reason?, image?}`. With `image`, another available image is refused. Role: operator.
     """
-    return answer(plane.remedies.updates.choices.skip(caller, name, image=body.image or "", reason=body.reason or ""))
+    return answer(plane.components.updates.choices.skip(caller, name, image=body.image or "", reason=body.reason or ""))
 
 
 @router.post("/services/{name}/updates/pause", response_model=updates.Chosen, openapi_extra=documented(UpdateChoice))
@@ -64,7 +64,7 @@ def pause_updates(
 
     Body: `{reason?}`. Role: operator.
     """
-    return answer(plane.remedies.updates.choices.pause(caller, name, reason=body.reason or ""))
+    return answer(plane.components.updates.choices.pause(caller, name, reason=body.reason or ""))
 
 
 @router.post("/services/{name}/updates/resume", response_model=updates.Chosen, openapi_extra=documented(UpdateChoice))
@@ -75,4 +75,4 @@ def resume_updates(
 
     Body: `{reason?}`. Role: operator.
     """
-    return answer(plane.remedies.updates.choices.resume(caller, name, reason=body.reason or ""))
+    return answer(plane.components.updates.choices.resume(caller, name, reason=body.reason or ""))
