@@ -8,10 +8,11 @@ from tests.compatibility.releases import RELEASES, checkout
 
 
 def upgrade_from(release, world, tmp_path_factory):
-    """Until the returned function is called, `world.up` starts the release's plane."""
+    """Until the returned function is called, `world.up` starts the release's plane, and commands use its CLI."""
     program = [sys.executable, "-c", "from fleetwarden import cli; cli.main()", "up"]
     source = checkout(release, tmp_path_factory) / "src"
-    world.up = partial(world.start, program, until="Console ", PYTHONPATH=str(source))
+    world.env["PYTHONPATH"] = str(source)
+    world.up = partial(world.start, program, until="Console ")
 
     def to_today(*, killed=False):
         assert f"fleetwarden {RELEASES[release]}" in world.planes[-1].text
@@ -19,7 +20,7 @@ def upgrade_from(release, world, tmp_path_factory):
             world.planes[-1].ends(signal.SIGKILL)
         else:
             assert world.planes[-1].ends(signal.SIGTERM) == 0
-        del world.up
+        del world.up, world.env["PYTHONPATH"]
         world.up()
 
     return to_today
