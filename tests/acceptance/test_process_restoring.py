@@ -1,4 +1,4 @@
-"""A process's rollback or repair runs the folder that served, and on request the current values of `env_file`."""
+"""A process's rollback or repair runs the folder that served, with the current values of `env_file`."""
 
 import shutil
 
@@ -9,6 +9,8 @@ from fleetwarden.domain.rollouts.restoring import cannot_restore
 from fleetwarden.domain.rollouts.watch import WatchStatus
 from tests.acceptance.test_revisions import ANN
 from tests.acceptance.test_revisions import host as host  # noqa: PLC0414 - a fixture
+
+PINNED = "pin_env_file: true"
 
 
 def declare(host, version, script, process, replicas=1):
@@ -88,9 +90,9 @@ def with_password(host, version, option=""):
     declare(host, version, script, f"cwd: app, env_file: web.env, {option}")
 
 
-def test_an_unpinned_env_file_gives_repairs_and_rollbacks_the_current_password_and_is_not_stored(host):
+def test_an_env_file_gives_repairs_and_rollbacks_the_current_password_and_is_not_stored(host):
     rotate(host, "plum-orchard")
-    with_password(host, "2", "pin_env_file: false")
+    with_password(host, "2")
     host.settles_at("2 app:plum-orchard")
     passes_its_watch(host)
     rotate(host, "pear-orchard")
@@ -99,7 +101,7 @@ def test_an_unpinned_env_file_gives_repairs_and_rollbacks_the_current_password_a
     host.settles_at("2 app:pear-orchard")
     passes_its_watch(host)
     rotate(host, "lime-orchard")
-    with_password(host, "3", "pin_env_file: false")
+    with_password(host, "3")
     host.settles_at("2 app:lime-orchard")
     stored = list(host.folder.rglob("web/*.json"))
     assert "revisions.json" in [file.name for file in stored]
@@ -108,23 +110,54 @@ def test_an_unpinned_env_file_gives_repairs_and_rollbacks_the_current_password_a
 
 def test_a_replica_that_fails_with_an_earlier_password_names_the_option_that_cures_it(host):
     rotate(host, "plum-orchard")
-    with_password(host, "2")
+    with_password(host, "2", PINNED)
     registry = host.folder / "fleet.yml"
     registry.write_text(registry.read_text().replace("window_s: 600", "window_s: 2, poll_s: 1"))
     host.until(lambda: host.plane.store.read(lambda tx: tx.releases.of("web")).has_passed({"2"}))
     rotate(host, "pear-orchard")
-    with_password(host, "3")
+    with_password(host, "3", PINNED)
     host.until(lambda: host.starts()[-1][1] == "2 app:plum-orchard" and not host.running())
     host.until(lambda: "an earlier PASSWORD than env_file" in str(host.status()))
-    assert "pin_env_file: false" in str(host.status())
+    assert "remove pin_env_file" in str(host.status())
     assert "orchard" not in str(host.status())
-    with_password(host, "3", "pin_env_file: false")
+    with_password(host, "3")
     host.step()
     host.propose("restart")
     host.settles_at("2 app:pear-orchard")
 
 
-@pytest.mark.parametrize("option", ["pin_env_file: false", "pin_env_file: true"])
+def test_unpinning_restarts_nothing_and_the_next_repair_has_the_current_password(host):
+    """An upgrade from a release that pinned by default finds the same files and records."""
+    rotate(host, "plum-orchard")
+    with_password(host, "2", PINNED)
+    host.settles_at("2 app:plum-orchard")
+    passes_its_watch(host)
+    before = host.starts()
+    with_password(host, "2")
+    host.step(6)
+    assert (host.starts(), host.running()) == (before, ["2 app:plum-orchard"])
+    rotate(host, "pear-orchard")
+    host.step()
+    host.kill()
+    host.settles_at("2 app:pear-orchard")
+
+
+def test_unpinning_does_not_deploy_a_failed_release_again(host):
+    rotate(host, "plum-orchard")
+    with_password(host, "2", PINNED)
+    host.settles_at("2 app:plum-orchard")
+    passes_its_watch(host)
+    with_password(host, "3", PINNED)
+    host.until(lambda: host.plane.store.read(lambda tx: tx.quarantines.standing(["web"])))
+    host.settles_at("2 app:plum-orchard")
+    passes_its_watch(host)
+    before = host.starts()
+    with_password(host, "3")
+    host.step(6)
+    assert host.starts() == before
+
+
+@pytest.mark.parametrize("option", ["", PINNED])
 def test_an_earlier_password_stays_masked_in_the_log(host, option):
     rotate(host, "plum-orchard")
     declare(host, "2", "echo using $PASSWORD", f"env_file: web.env, {option}")

@@ -186,7 +186,8 @@ class ProcessSpec(Record):
     stop_scope: str = "all"  # or "main": only the main process gets SIGTERM, and it stops its children itself
     upstream: Upstream | None = None
     env_file: Mapping[str, str] = {}  # the variables of those files that `env` does not override
-    pin_env_file: bool = True  # they are in `env` too, and so part of a revision; otherwise each start gets these
+    # True: they are in `env` too, and so part of a revision. False or None (not declared): each start gets these.
+    pin_env_file: bool | None = None
 
     # Stored approvals hold a digest of every field. Leave a new field out at its default, so that they stay valid.
     substrate: ClassVar[str] = "process"
@@ -199,7 +200,7 @@ class ProcessSpec(Record):
         if self.upstream is None:
             del fields["upstream"]
         del fields["env_file"]
-        if self.pin_env_file:
+        if self.pin_env_file is not False:  # stored approvals have the field only where it is declared as false
             del fields["pin_env_file"]
         return {"host": self.host, "spec": digest([fields, version])}
 
@@ -217,6 +218,10 @@ class ProcessSpec(Record):
     def definition(self, version: str) -> str:
         """Probes and the stop grace are left out: an edit of only those applies to the replicas that run."""
         return _definition(tuple(self.command_of(version)), self.cwd, tuple(self.env.items()), self.port)
+
+    def pinned_definition(self, version: str) -> str:
+        """The definition that the same command and variables have under `pin_env_file: true`."""
+        return _definition(tuple(self.command_of(version)), self.cwd, tuple(self.variables.items()), self.port)
 
     def with_host(self, host: str) -> Self:
         return msgspec.structs.replace(self, host=host)
@@ -317,7 +322,13 @@ class Service(Record):
     def quarantine_of(self, revision: Revision) -> str:
         """Why this revision is in quarantine, or ""."""
         reason = self.aside.get(revision.version, "")
-        marked = not self.failed_revisions or any(revision.matches(failed) for failed in self.failed_revisions)
+        if not reason or not self.failed_revisions:
+            return reason
+        equivalents, spec = [revision], self.spec
+        # Unpinning `env_file` changes the digest but not what runs, so it must not release a failed revision again.
+        if isinstance(spec, ProcessSpec) and revision.definition == spec.definition(revision.version):
+            equivalents.append(Revision(version=revision.version, definition=spec.pinned_definition(revision.version)))
+        marked = any(each.matches(failed) for each in equivalents for failed in self.failed_revisions)
         return reason if marked else ""
 
     def with_spec(self, spec: SubstrateSpec) -> Service:

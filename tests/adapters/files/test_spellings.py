@@ -40,13 +40,13 @@ def web(folder):
         PLAIN.replace('[run, "a b", "1.10"]', "run 'a b' 1.10"),
         PLAIN.replace('"', ""),
         PLAIN.replace(ENV, "env: [A=4, B=false]"),
-        PLAIN.replace(ENV, "env_file: [web.env], env: {A: 4}"),
+        PLAIN.replace(ENV, "env_file: [web.env], pin_env_file: true, env: {A: 4}"),
     ],
 )
 def test_registry(tmp_path, text):
     expected = web(load(tmp_path, fleet_yml=PLAIN, web_env="\ufeffA=3\r\nB=false"))
     found = web(load(tmp_path, fleet_yml=text))
-    assert found.with_spec(replace(found.process, env_file={})) == expected
+    assert found.with_spec(replace(found.process, env_file={}, pin_env_file=None)) == expected
     assert found.process.identity("1", None) == expected.process.identity("1", None)
 
 
@@ -59,10 +59,10 @@ def test_an_env_file_is_reloaded_and_its_absence_changes_nothing(tmp_path):
     (tmp_path / "web.env").unlink()
     assert folder.refresh()
     assert folder.current().fleet.outdated
-    assert folder.current().fleet.services["web"].process.env == {"A": "1"}
+    assert folder.current().fleet.services["web"].process.variables == {"A": "1"}
     (tmp_path / "web.env").write_text("A=secret{x}")
     assert [folder.refresh(), folder.refresh()] == [True, False]
-    assert expand(web(folder).process.env["A"], {}) == "secret{x}"
+    assert expand(web(folder).process.variables["A"], {}) == "secret{x}"
     assert "secret" not in str(folder.current().texts)
 
 

@@ -12,7 +12,6 @@ services:
     replicas: 1
     process:
       command: [sh, -c, "while true; do date; sleep 5; done"]
-      pin_env_file: false      # repairs and rollbacks use the current values of env_file, such as a new password
 
   ## A web service. Uncomment and adapt it.
   # - name: shop
@@ -24,7 +23,6 @@ services:
   #     port: 9100
   #     cwd: .                   # relative to this folder
   #     env: {LOG_LEVEL: info}
-  #     pin_env_file: false      # for secrets in an env_file: never go back to earlier values
   #     health: {http: "http://127.0.0.1:{port}/healthz"} # or {tcp: "{port}"}, {command: [..]}, alive
   #     stop_grace_s: 10         # between SIGTERM and SIGKILL
   #   scaling:                   # needs FLEET_AUTOSCALER in .env, and a rule in policy.yml

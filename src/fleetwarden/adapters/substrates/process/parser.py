@@ -182,10 +182,10 @@ def _env_file(findings: Findings, node: Node | None) -> dict[str, str]:
     return {name: escape(value) for name, value in _env(findings, node, None).items()}
 
 
-def _pin_env_file(findings: Findings, node: Node | None) -> bool:
+def _pin_env_file(findings: Findings, node: Node | None) -> bool | None:
     if node is not None and not isinstance(node.value, bool):
         findings.problem(node, f"pin_env_file: {quoted(node)} is neither true nor false")
-    return node is None or bool(node.value)
+    return None if node is None else bool(node.value)
 
 
 def _assignment(item: Node) -> tuple[Node, Node]:

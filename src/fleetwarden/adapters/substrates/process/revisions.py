@@ -167,7 +167,7 @@ def outdated_variables(service: Service, launched: LaunchSpec | None) -> str:
     if spec is None or launched is None or not spec.pin_env_file:
         return ""
     names = ", ".join([name for name, value in spec.env_file.items() if launched.env.get(name, value) != value][:3])
-    return names and f"its revision has an earlier {names} than env_file (to use the current, set pin_env_file: false)"
+    return names and f"its revision has an earlier {names} than env_file (to use the current, remove pin_env_file)"
 
 
 def named_by(call: ActuationCall, inventory: Inventory) -> Revision | None:
