@@ -272,10 +272,14 @@ def test_a_stateful_set_shrinks_only_with_quorum_evidence(bench, kube):
     assert kube.settle(kind=STATEFUL)["spec"]["replicas"] == 2
 
 
-def test_a_stateful_set_that_would_lose_its_volumes_is_not_stopped(bench, kube):
+def test_a_stateful_set_that_would_lose_its_volumes_is_neither_stopped_nor_scaled_down(bench, kube):
     kube.create(replicas=1, kind=STATEFUL, persistentVolumeClaimRetentionPolicy={"whenScaled": "Delete"})
     service = bench.declare(kind=STATEFUL, quorum=0)
     refused(bench, bench.call(Kind.STOP, service), "deletes_volumes", "whenScaled to Retain")
+    assert bench.act(Kind.SCALE, service, replicas=2).ok
+    kube.settle(kind=STATEFUL)
+    for fewer in (1, 0):
+        refused(bench, bench.call(Kind.SCALE, service, replicas=fewer), "deletes_volumes", f"from 2 to {fewer}")
     kube.patch({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}}, kind=STATEFUL)
     kube.settle(kind=STATEFUL)
     assert bench.act(Kind.STOP, service).ok

@@ -287,10 +287,14 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
     if spec.resource_version not in ("", found.resource_version, found.annotations.used_version):
         message = f"{spec} is at resourceVersion {found.resource_version}, not {spec.resource_version}"
         raise Refused(message, code="stale_version", hint="update or remove kubernetes.resource_version")
-    if request.kind == Kind.STOP and workload.spec.persistent_volume_claim_retention_policy.when_scaled == "Delete":
-        hint = "set persistentVolumeClaimRetentionPolicy.whenScaled to Retain"
-        raise Refused(f"stopping {spec} would delete its volumes", code="deletes_volumes", hint=hint)
-    if _count(request, service) is not None:
+    if (count := _count(request, service)) is not None:
+        deletes_volumes = workload.spec.persistent_volume_claim_retention_policy.when_scaled == "Delete"
+        if deletes_volumes and count < workload.spec.replicas:
+            raise Refused(
+                f"scaling {spec} from {workload.spec.replicas} to {count} would delete the volumes of the removed pods",
+                code="deletes_volumes",
+                hint="set persistentVolumeClaimRetentionPolicy.whenScaled to Retain",
+            )
         for mode, scaler in reader.scalers(spec).items():
             raise Refused(
                 f"{scaler} also scales {spec}, and a workload has one replica writer",
