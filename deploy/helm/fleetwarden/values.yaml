@@ -25,7 +25,7 @@ config:
   signals: null
   events: null
   playbooks: null
-  notify: null
+  notify: null   # stored in a Secret; the others are in a ConfigMap
   sso: null      # single sign-on; its provider needs sso.clientSecret and settings.FLEET_PUBLIC_URL
 
 # See docs/reference/settings.md. Put secret ones in a Secret and list it under envFrom.

@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 
 from tests.kubernetes_rig.cluster import CHART, ROOT, SCRIPT, render, until
 from tests.kubernetes_rig.image import load_plane_image
@@ -126,6 +127,18 @@ def test_two_replicas_on_postgresql_scale_once_and_survive_a_rolling_update(inst
 def test_reconciling_replicas_on_postgresql_are_sharded(kubernetes_cluster, values, shards):
     rendered = render("--set", f"replicas=3,postgresql.urlSecret=fw,{values}")
     assert f'{{name: FLEET_SHARDS, value: "{shards}"}}' in rendered
+
+
+def test_a_notification_url_is_only_in_a_secret_that_the_plane_mounts(kubernetes_cluster):
+    url = "gotifys://localhost/plum-orchard"
+    rendered = render("--set", f"config.notify.targets.phone.url={url}")
+    assert "plum-orchard" not in rendered
+    objects = {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(rendered) if each}
+    stored = base64.b64decode(objects["Secret", "plane-notify-yml"]["data"]["notify.yml"])
+    assert yaml.safe_load(stored) == {"targets": {"phone": {"url": url}}}
+    volumes = {each["name"]: each for each in objects["Deployment", "plane"]["spec"]["template"]["spec"]["volumes"]}
+    sources = volumes["config"]["projected"]["sources"]
+    assert sources == [{"configMap": {"name": "plane"}}, {"secret": {"name": "plane-notify-yml"}}]
 
 
 def test_single_sign_on_gets_its_file_and_reads_its_secret_from_a_volume(kubernetes_cluster):

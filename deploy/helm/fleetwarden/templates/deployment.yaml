@@ -99,7 +99,12 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        - {name: config, configMap: {name: {{ .Release.Name }}}}
+        - name: config
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap: {name: {{ .Release.Name }}}
+              - secret: {name: {{ .Release.Name }}-notify-yml}
         - {name: tmp, emptyDir: {}}
         {{- if $postgresql }}
         - {name: data, emptyDir: {}}
