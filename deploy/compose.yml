@@ -28,7 +28,7 @@ services:
       store: {condition: service_healthy}
 
   store:
-    image: postgres:17.6-trixie
+    image: postgres:17-trixie
     restart: unless-stopped
     environment:
       POSTGRES_USER: fleetwarden

@@ -4,12 +4,13 @@ name: fleetwarden-store
 services:
   postgres:
     container_name: fleetwarden-store
-    image: postgres:17.6-trixie
+    image: postgres:17-trixie
     environment:
       POSTGRES_USER: fleetwarden
       POSTGRES_DB: fleetwarden
       POSTGRES_PASSWORD_FILE: /run/secrets/store_password
     secrets: [store_password]
+    security_opt: [label=disable]               # SELinux denies a confined container the password file
     ports: ["5432:5432"]
     volumes:
       - data:/var/lib/postgresql/data

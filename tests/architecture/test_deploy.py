@@ -148,6 +148,13 @@ def test_a_container_with_the_socket_opts_out_of_selinux_and_userns_remap(file, 
     assert set(service["security_opt"]) == {"label=disable", "no-new-privileges:true"}
 
 
+def test_the_shared_store_can_read_its_password_under_selinux_and_a_pull_brings_minor_releases():
+    store = yaml.safe_load((DEPLOY / "postgres.yml").read_text())["services"]["postgres"]
+    assert "label=disable" in store["security_opt"]
+    for service in (store, compose()["services"]["store"]):
+        assert re.fullmatch(r"postgres:\d+-[a-z]+", service["image"])
+
+
 def test_the_mounted_logins_follow_docker_login_and_do_not_choose_the_engine(tmp_path):
     text = (ROOT / "compose.yml").read_text().replace("# - ~/.docker", "- ~/.docker")
     service = yaml.safe_load(text)["services"]["fleetwarden"]

@@ -46,9 +46,15 @@ def fleet(tmp_path):
     return tmp_path / "deploy" / "fleet"
 
 
+def assert_closed_to_other_users(folder):
+    for path in (folder, *folder.iterdir()):
+        assert (path.stat().st_gid, path.stat().st_mode & 0o047) == (10001, 0o040), path
+
+
 def test_the_plane_heals_a_container_from_inside_its_image_through_the_socket_proxy(rig, tmp_path, fleet):
     _, [name] = rig.compose("shop", replicas=1)
     assert "shop-web" in rig.shell(HEAL, tmp_path, DOCKER_SOCKET=rig.address.removeprefix("unix://"))
+    assert_closed_to_other_users(fleet)
     plane, registry = "fleetwarden-heal-plane-1", (fleet / "fleet.yml").read_text()
     registry = yaml.safe_load(registry.replace("dry_run", "live"))
     registry["services"][0]["docker"]["trust_clone"] = True  # or a deploy of a piped-in Compose file waits for approval
@@ -89,6 +95,7 @@ def test_the_plane_backs_up_and_deploys_through_the_proxy_rules_for_updates(rig,
 
 def test_the_plane_runs_behind_tls_on_postgresql_and_keeps_its_services_when_recreated(rig, tmp_path, fleet):
     rig.shell(FULL, tmp_path)
+    assert_closed_to_other_users(fleet)
     (fleet / "policy.yml").write_text(AUTO)
     status = 'curl -sk --noproxy "*" -H "Authorization: Bearer $(cat secrets/admin_token)" https://localhost/api/fleet/status'
 
