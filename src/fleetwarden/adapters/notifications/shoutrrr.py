@@ -1,7 +1,8 @@
 """Translate the notification URLs of Watchtower, which are Shoutrrr's, into Apprise's. Others stay as they are.
 
 A translation keeps its TLS and its recipients, or is refused. Some URLs of ntfy, Gotify and Signal are valid in both
-libraries, and mean HTTPS to Shoutrrr and HTTP to Apprise. Those are sent without TLS only to a private host.
+libraries, and mean HTTPS to Shoutrrr and HTTP to Apprise. Unless such a URL says otherwise, it is sent without TLS only
+to loopback, or to a private host if it has no credential.
 """
 
 from __future__ import annotations
@@ -69,15 +70,27 @@ class _Url:
         scheme, disabled = self.take("scheme"), self.take("disabletls")
         return "" if scheme.lower() == "http" or as_boolean(disabled) else "s"
 
-    def take_shared_tls(self, *, only_shoutrrr: bool) -> str:
-        """The same for a scheme that both libraries have."""
-        return self.take_tls(by_default=only_shoutrrr or not self.is_private or self.parts.port == 443)
+    def needs_tls(self, *, has_credential: bool) -> bool:
+        """The default for a URL that is valid in both libraries."""
+        may_be_plain = self.is_loopback if has_credential else self.is_private
+        return not may_be_plain or self.parts.port == 443
 
     def refuse(self, *keys: str) -> None:
         """Raise Untranslatable for an option that Apprise lacks, and that secures or addresses the message."""
         for key in keys:
             if self.has(key):
                 raise Untranslatable(f"its option {key} cannot be translated")
+
+    @property
+    def has_login(self) -> bool:
+        return "@" in self.parts.netloc or self.has("token", "user", "pass", "password")
+
+    @property
+    def is_loopback(self) -> bool:
+        try:
+            return ipaddress.ip_address(self.parts.hostname or "").is_loopback
+        except ValueError:
+            return self.parts.hostname == "localhost"
 
     @property
     def is_private(self) -> bool:
@@ -119,7 +132,8 @@ def _ntfy(url: _Url) -> str | None:
     unknown_to_apprise = ("title", "icon", "markdown", "cache", "firebase", "at", "in")
     netloc = url.parts.netloc.removeprefix(":")
     has_token = netloc != url.parts.netloc  # a password without a user
-    tls = url.take_shared_tls(only_shoutrrr=has_token or url.has(*unknown_to_apprise, *_SKIP_VERIFY))
+    only_shoutrrr = has_token or url.has(*unknown_to_apprise, *_SKIP_VERIFY)
+    tls = url.take_tls(by_default=only_shoutrrr or url.needs_tls(has_credential=url.has_login))
     options = url.take_verify() | url.take_rest(but=unknown_to_apprise)
     if has_token:
         options["auth"] = "token"
@@ -128,7 +142,8 @@ def _ntfy(url: _Url) -> str | None:
 
 def _gotify(url: _Url) -> str:
     unknown_to_apprise = ("title", "useheader", "date")
-    tls = url.take_shared_tls(only_shoutrrr=url.has(*unknown_to_apprise, *_SKIP_VERIFY))
+    only_shoutrrr = url.has(*unknown_to_apprise, *_SKIP_VERIFY)
+    tls = url.take_tls(by_default=only_shoutrrr or url.needs_tls(has_credential=True))  # the path is a token
     options = url.take_verify() | url.take_rest(but=unknown_to_apprise)
     return f"gotify{tls}://{url.parts.netloc}{url.parts.path}{_query(options)}"
 
@@ -138,7 +153,7 @@ def _signal(url: _Url) -> str | None:
     numbers = unquote(url.path).split("/")
     if len(numbers) < 2 or url.has("from", "to", "status", "batch"):
         return None
-    if not url.has("disabletls") and url.is_private and url.parts.port != 443:
+    if not url.has("disabletls") and not url.needs_tls(has_credential=url.has_login):
         return None
     if not all(re.fullmatch(r"\+?\d+|(group\.|@)[\w=-]+", number) for number in numbers):
         raise Untranslatable("Apprise would shorten the id of its group")
