@@ -79,3 +79,10 @@ def test_local_times_across_the_end_of_summer_time():
     read = parse_csv("2026-10-25 02:30,1\n2026-10-25 02:45,1\n2026-10-25 02:00,1", "", ["a"], ZoneInfo("Europe/Berlin"))
     assert read.times[2] - read.times[0] == 1800e6
     assert "Europe/Berlin" in read.notes[0]
+
+
+def test_an_export_with_a_column_for_each_time_is_refused():
+    """At this width, comparing each heading with all others would take minutes."""
+    heads = ",".join(f"c{number}" for number in range(200_000))
+    with pytest.raises(Misconfigured, match="no column jobs"):
+        parse_csv(f"time,{heads}\n1790000000{',1' * 200_000}\n", "wide.csv", ["jobs"])

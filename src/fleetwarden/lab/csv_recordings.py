@@ -11,6 +11,7 @@ import csv
 import io
 import math
 import re
+from collections import Counter
 from collections.abc import Callable, Sequence
 from datetime import UTC, tzinfo
 from itertools import pairwise
@@ -221,7 +222,7 @@ class _Reading:
         wanted = f"time,{','.join(self._signals)}"
         if heads[0].casefold() not in TIME_HEADS:
             self._refuse(line, f"begins with {heads[0]!r}: the first line is a header such as {wanted}")
-        doubled = sorted({heading for heading in heads if heads.count(heading) > 1})
+        doubled = sorted(heading for heading, count in Counter(heads).items() if count > 1)
         if doubled:
             self._refuse(line, f"column {doubled[0]!r} appears twice")
         others = [head for head in heads[1:] if head and head.casefold() != REPLICAS]
