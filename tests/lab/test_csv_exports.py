@@ -11,7 +11,7 @@ from fleetwarden.lab.csv_recordings import parse_csv, read_csv
 PLAIN = '"Time","jobs"\n2026-11-02 08:00:00,1.5\n2026-11-02 08:01:00,\n2026-11-02 08:02:00,1500\n'
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize(
     "text",
     [
@@ -86,3 +86,10 @@ def test_an_export_with_a_column_for_each_time_is_refused():
     heads = ",".join(f"c{number}" for number in range(200_000))
     with pytest.raises(Misconfigured, match="no column jobs"):
         parse_csv(f"time,{heads}\n1790000000{',1' * 200_000}\n", "wide.csv", ["jobs"])
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_another_encoding_is_named_as_the_cause(tmp_path, encoding):
+    (tmp_path / "a.csv").write_text(PLAIN.replace("jobs", "Aufträge"), encoding)
+    with pytest.raises(Misconfigured, match=r"encoding is not UTF-8.*save it as UTF-8"):
+        read_csv(tmp_path / "a.csv", ["jobs"])

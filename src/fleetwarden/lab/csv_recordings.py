@@ -18,6 +18,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NoReturn
 
+from fleetwarden.adapters.files.yaml_tree import encoding_problem
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.lab.csv_cells import AmbiguousDate, BadCell, Cells, DateOrder, short
@@ -47,12 +48,10 @@ def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC, date_order:
         raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, error.strerror or str(error))]) from error
     if len(data) > BYTES_MAX:
         raise Misconfigured(f"{name} cannot be read", [Problem(name, 0, f"it is larger than {BYTES_MAX:,} bytes")])
-    # Only headings and ignored columns can hold other characters than ASCII, so a legacy code page does no harm.
-    encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
     try:
-        text = data.decode(encoding)
-    except UnicodeDecodeError:
-        text = data.decode("cp1252", errors="replace")
+        text = data.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise Misconfigured(f"{name} cannot be read", [encoding_problem(name, error)]) from error
     return parse_csv(text, name, signals, zone, date_order)
 
 

@@ -180,8 +180,9 @@ def test_unreadable_yaml_is_refused_with_its_line_and_reason(text: str, line: in
 @pytest.mark.parametrize(
     ("data", "line", "reason"),
     [
-        ("a: 1".encode("utf-16"), 1, "byte order mark"),
-        (b"a: 1\nb: caf\xe9\n", 2, "byte 0xe9 is not UTF-8"),
+        ("a: 1".encode("utf-16"), 1, "encoding is not UTF-8 (byte 0xff): save it as UTF-8"),
+        (b"\xef\xbb\xbfa:\n\xe9", 2, "not UTF-8 (byte 0xe9)"),
+        (b"a: 1\nb: caf\xe9\n", 2, "not UTF-8 (byte 0xe9)"),
         (b"a" * (yaml_tree.FILE_BYTES_MAX + 1), 0, "the limit is 16,777,216"),
     ],
 )
@@ -189,6 +190,10 @@ def test_bytes_that_are_no_utf_8_text_are_refused(data: bytes, line: int, reason
     problem = refusal(data)
     assert problem.line == line
     assert reason in problem.reason
+
+
+def test_a_stored_text_with_a_byte_order_mark_is_read() -> None:
+    assert parse("\ufeffa: 1\nb: 2", "f").plain() == {"a": 1, "b": 2}
 
 
 def test_text_of_the_greatest_size_is_still_read() -> None:
@@ -258,7 +263,7 @@ def test_any_text_is_a_tree_or_a_refusal_with_a_place(text: str) -> None:
 @given(st.binary(max_size=200))
 def test_any_bytes_are_text_or_a_refusal(data: bytes) -> None:
     findings = findings_of(lambda: decode(data, "f"))
-    assert bool(findings) == (data.startswith((b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff")) or not is_utf_8(data))
+    assert bool(findings) == (not is_utf_8(data))
 
 
 def is_utf_8(data: bytes) -> bool:

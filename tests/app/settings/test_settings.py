@@ -246,7 +246,7 @@ def test_the_watch_interval_must_be_shorter_than_its_window(folder: Path) -> Non
 
 def test_a_binary_env_file_is_refused(folder: Path) -> None:
     (folder / ".env").write_bytes(b"FLEET_ID=caf\xe9\n")
-    assert problems(folder) == (Problem(".env", 1, "byte 0xe9 is not UTF-8: save it as UTF-8"),)
+    assert problems(folder) == (Problem(".env", 1, "the file's encoding is not UTF-8 (byte 0xe9): save it as UTF-8"),)
 
 
 def test_an_unreadable_env_file_is_an_error(folder: Path) -> None:

@@ -30,7 +30,7 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
 
-__all__ = ["ALIASED_NODES_MAX", "DEPTH_MAX", "FILE_BYTES_MAX", "decode", "parse", "resolve"]
+__all__ = ["ALIASED_NODES_MAX", "DEPTH_MAX", "FILE_BYTES_MAX", "decode", "encoding_problem", "parse", "resolve"]
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 DEPTH_MAX = 64  # nesting depth, with aliases expanded
@@ -84,16 +84,16 @@ def decode(data: bytes, file: str) -> str:
     """The text of a file, or Misconfigured: over 16 MiB, or bytes that are not UTF-8."""
     if len(data) > FILE_BYTES_MAX:
         _refuse(file, 0, f"{len(data):,} bytes, the limit is {FILE_BYTES_MAX:,}")
-    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
-        _refuse(file, 1, "is UTF-16 by its byte order mark: save it as UTF-8")
     try:
-        return data.decode("utf-8")
+        return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise Misconfigured(
-            f"{file} cannot be read",
-            [Problem(file, line, f"byte 0x{data[error.start]:02x} is not UTF-8: save it as UTF-8")],
-        ) from error
+        raise Misconfigured(f"{file} cannot be read", [encoding_problem(file, error)]) from error
+
+
+def encoding_problem(file: str, error: UnicodeDecodeError) -> Problem:
+    """The problem of a file that is not UTF-8, at the line of its first invalid byte."""
+    line, byte = error.object.count(b"\n", 0, error.start) + 1, error.object[error.start]
+    return Problem(file, line, f"the file's encoding is not UTF-8 (byte 0x{byte:02x}): save it as UTF-8")
 
 
 def parse(text: str, file: str) -> Node:
@@ -103,7 +103,6 @@ def parse(text: str, file: str) -> Node:
     """
     if len(text) > FILE_BYTES_MAX:
         _refuse(file, 0, f"{len(text):,} characters, the limit is {FILE_BYTES_MAX:,}")
-    text = text.removeprefix("\ufeff")
     if odd := _UNPRINTABLE.search(text):
         line = text.count("\n", 0, odd.start()) + 1
         _refuse(file, line, f"control character U+{ord(odd.group()):04X}: not allowed in a text file")

@@ -6,7 +6,6 @@ skipped and reported, so that it does not lose its batch.  Errors never quote th
 
 from __future__ import annotations
 
-import codecs
 import email.parser
 import re
 from collections.abc import Callable, Mapping
@@ -102,7 +101,10 @@ def _named(source: str | None) -> str:
 
 
 def _decoded(body: bytes) -> tuple[Mapping[str, Any], Shape]:
-    body = body.removeprefix(codecs.BOM_UTF8)  # some senders add a BOM
+    try:
+        body = body.decode("utf-8-sig").encode()  # some senders add a BOM
+    except UnicodeDecodeError as error:
+        raise UnreadableEvents("the body's encoding is not UTF-8", hint="send JSON in UTF-8") from error
     if not body.strip():
         raise UnreadableEvents("the body is empty", hint="send one JSON object")
     shape = shape_of(body)
@@ -111,9 +113,9 @@ def _decoded(body: bytes) -> tuple[Mapping[str, Any], Shape]:
     require_within(shape, EVENTS_MAX)
     try:
         value = _DECODE(_ESCAPE.sub(lambda escape: rb"\ufffd" if escape[1] else escape[0], body))
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+    except (msgspec.MsgspecError, RecursionError) as error:
         cause = f": {str(error).removeprefix('JSON is malformed: ')}" if type(error) is msgspec.DecodeError else ""
-        raise UnreadableEvents(f"the body is not JSON in UTF-8{cause}", hint="send one JSON object") from error
+        raise UnreadableEvents(f"the body is not JSON{cause}", hint="send one JSON object") from error
     if isinstance(value, str) and value.startswith("{"):  # a template that encodes its JSON twice
         return _decoded(value.encode())
     if not isinstance(value, dict):

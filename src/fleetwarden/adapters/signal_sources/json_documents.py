@@ -44,7 +44,7 @@ class JsonDocuments:
             hint = ": check its credentials" if status in (401, 403) else ""
             raise Retryable(f"{self._spec.name} responded with HTTP {status}{hint}")
         try:
-            return msgspec.json.decode(body.removeprefix(b"\xef\xbb\xbf"))
+            return msgspec.json.decode(body.decode("utf-8-sig"))
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise Retryable(f"{self._spec.name} did not respond with JSON: {error}"[:300]) from error
 

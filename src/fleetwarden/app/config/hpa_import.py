@@ -120,7 +120,7 @@ def _is_target(spec: object, item: ImportedHpa) -> bool:
 def _autoscalers(name: str, text: str, problems: list[Problem]) -> Iterator[Node]:
     """Documents of other kinds are not parsed, so they need not be valid."""
     line = 0
-    for document in _SEPARATOR.split(text.removeprefix("\ufeff")):
+    for document in _SEPARATOR.split(text):
         if any(kind in document for kind in VERSIONS):
             try:
                 yield from autoscalers(yaml_tree.parse("\n" * line + document, name))

@@ -36,7 +36,7 @@ def parse_env(text: str, file: str) -> tuple[list[Assignment], list[Problem]]:
     assignments: list[Assignment] = []
     problems: list[Problem] = []
     first: dict[str, int] = {}
-    for number, raw in enumerate(re.split("\r\n|\r|\n", text.removeprefix("\ufeff")), 1):
+    for number, raw in enumerate(re.split("\r\n|\r|\n", text), 1):
         line = raw.strip()
         if not line or line.startswith("#"):
             continue

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.compose.tag_edits import tag_edits
+from fleetwarden.adapters.substrates.docker.compose.tag_edits import NotUtf8, tag_edits
 
 OLD, NEW = "localhost:5000/app:v1.2-slim", "localhost:5000/app:v1.10-slim"
 BOM = "\ufeff"
@@ -32,18 +32,24 @@ def test_the_tag_is_changed_in_the_image_value(value):
     ],
 )
 def test_the_tag_is_changed_in_the_last_line_of_its_variable(value, line):
-    others = b"# caf\xe9\r\nTAG=v1.2-slim\r\nOTHER_TAG=v1.2-slim\r\n"
+    others = "# café\r\nTAG=v1.2-slim\r\nOTHER_TAG=v1.2-slim\r\n".encode()
     edit = first_edit(value, others + line.encode())
     assert (edit.file, edit.after) == (".env", others + line.replace("1.2", "1.10").encode())
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
-@pytest.mark.parametrize(("mark", "encoding"), [("", "utf-8"), (BOM, "utf-8"), (BOM, "utf-16-le"), (BOM, "utf-16-be")])
-def test_line_endings_and_encodings_are_kept(newline, mark, encoding):
+@pytest.mark.parametrize("mark", ["", BOM])
+def test_line_endings_and_a_byte_order_mark_are_kept(newline, mark):
     def saved(image):
-        return (mark + FILE.format(old=OLD, value=image)).replace("\n", newline).encode(encoding)
+        return (mark + FILE.format(old=OLD, value=image)).replace("\n", newline).encode()
 
     assert [each.after for each in tag_edits({"compose.yml": saved(OLD)}, {}, "web", OLD, NEW)] == [saved(NEW)]
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_a_file_in_another_encoding_is_named_and_not_edited(encoding):
+    with pytest.raises(NotUtf8, match=r"encoding of \.env is not UTF-8.*save it as UTF-8"):
+        first_edit("localhost:5000/app:${TAG}", "# café\nTAG=v1.2-slim".encode(encoding))
 
 
 def test_the_last_file_that_sets_the_image_is_edited():

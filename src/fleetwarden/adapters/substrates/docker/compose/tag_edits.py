@@ -6,7 +6,6 @@ check each one.
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterator, Mapping
 
@@ -14,13 +13,12 @@ import yaml
 
 from fleetwarden.domain.records import Record
 
-__all__ = ["Edit", "tag_edits"]
+__all__ = ["Edit", "NotUtf8", "tag_edits"]
 
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)", re.ASCII)
 # In an `image:` value, a piece of a reference is literal text or a variable's default.
 _PIECE = re.compile(r"\$\{\w+:?[-+]?|\$\w+|(?P<piece>[\w./:-]+)", re.ASCII)
 _ASSIGNMENT = r"""(?m)^\ufeff?[ \t]*(?:export[ \t]+)?{name}[ \t]*[=:][ \t]*["']?(?P<piece>[\w./:-]+)"""
-_UTF_16 = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 
 
 class Edit(Record):
@@ -31,19 +29,25 @@ class Edit(Record):
     after: bytes
 
 
+class NotUtf8(ValueError):
+    """A file is in another encoding, and so is not edited."""
+
+
 class _Text:
-    """A file's text, which encodes to the same bytes again, including any byte order mark and invalid byte."""
+    """A file's text, which encodes to the same bytes again, including any byte order mark."""
 
     def __init__(self, file: str, content: bytes) -> None:
         self._file, self._content = file, content
-        self._encoding = _UTF_16.get(content[:2], "utf-8")
-        self.text = content.decode(self._encoding, "surrogateescape")
+        try:
+            self.text = content.decode("utf-8")
+        except UnicodeDecodeError as error:
+            raise NotUtf8(f"the encoding of {file} is not UTF-8 (save it as UTF-8)") from error
 
     def edit(self, start: int, end: int, old: str, new: str) -> Iterator[Edit]:
         """Yield the edit of the text from `start` to `end` that turns the image `old` into `new`, if there is one."""
         piece = _changed_piece(self.text[start:end], old, new)
         if piece:
-            after = (self.text[:start] + piece + self.text[end:]).encode(self._encoding, "surrogateescape")
+            after = (self.text[:start] + piece + self.text[end:]).encode("utf-8")
             yield Edit(file=self._file, before=self._content, after=after)
 
 

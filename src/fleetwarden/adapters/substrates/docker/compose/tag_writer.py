@@ -27,7 +27,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import (
     files_of,
     image_named,
 )
-from fleetwarden.adapters.substrates.docker.compose.tag_edits import Edit, tag_edits
+from fleetwarden.adapters.substrates.docker.compose.tag_edits import Edit, NotUtf8, tag_edits
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import parse_reference, same_repository, same_tag
@@ -89,6 +89,8 @@ def _attempt(compose: ComposeFiles, container: Container, replaceable: Collectio
         raise
     except OSError as error:
         raise NotWritten(f"the file cannot be replaced ({(error.strerror or 'unknown error').lower()})") from error
+    except NotUtf8 as error:
+        raise NotWritten(str(error)) from error
     except ValueError as error:
         raise NotWritten("the file cannot be parsed") from error
     finally:
