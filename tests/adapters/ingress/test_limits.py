@@ -69,9 +69,10 @@ def test_punctuation_in_text_does_not_count():
     assert event.summary.startswith('[{,"\\')
 
 
-def test_the_fields_of_a_form_are_counted_before_they_are_parsed():
+def test_a_form_with_too_many_fields_is_refused():
+    field = b'--b\r\nContent-Disposition: form-data; name="a"\r\n\r\nx\r\n'
     with pytest.raises(Refused, match="over 32 fields"):
-        read_events(b"--b\r\n\r\nx\r\n" * 500_000, content_type="multipart/form-data; boundary=b")
+        read_events(field * 100_000, content_type="multipart/form-data; boundary=b")
 
 
 def test_the_data_field_is_found_among_others():
@@ -79,6 +80,12 @@ def test_the_data_field_is_found_among_others():
     form = field("other", "x") + field("data", '{"message":\r\n\r\n"größe"}') + "--b--\r\n"
     [event] = read_events(form.encode(), content_type='multipart/form-data; boundary="b"')
     assert event.summary == "größe"
+
+
+def test_the_data_field_may_be_an_uploaded_file():
+    form = b'--b\r\nContent-Disposition: form-data; name="data"; filename="a"\r\n\r\n{"message": "hi"}\r\n--b--\r\n'
+    [event] = read_events(form, content_type="multipart/form-data; boundary=b")
+    assert event.summary == "hi"
 
 
 TEXT = st.text('"\\[]{},a')

@@ -5,7 +5,9 @@ from __future__ import annotations
 import shutil
 import sqlite3
 from pathlib import Path
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from fleetwarden.app.diagnostics import doctor
@@ -130,18 +132,12 @@ def test_an_unreachable_server_is_reported_without_its_password(folder: Path) ->
     assert "canary-secret" not in str(found)
 
 
-MOUNTS = """\
-1 0 8:1 / / rw - ext4 /dev/sda1 rw
-2 1 0:30 / {share} rw - nfs4 server:/export rw
-3 2 8:2 / {share}/local rw - xfs /dev/sdb1 rw
-"""
-
-
 def test_sqlite_on_a_network_file_system_is_refused_at_start_and_reported(
-    folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "mounts").write_text(MOUNTS.format(share=str(folder).replace(" ", "\\040")))
-    monkeypatch.setattr(lock, "MOUNTS", tmp_path / "mounts")
+    table = [("/", "ext4"), (folder, "tmpfs"), (folder, "nfs4"), (folder / "local", "xfs")]
+    mounts = [SimpleNamespace(mountpoint=str(path), fstype=kind) for path, kind in table]
+    monkeypatch.setattr(psutil, "disk_partitions", lambda **_: mounts)
     (folder / "data").mkdir(mode=0o700)
     (folder / "local").mkdir()
     with pytest.raises(Misconfigured, match=r"network file system \(nfs4\).*local disk, or use PostgreSQL"):
@@ -152,7 +148,7 @@ def test_sqlite_on_a_network_file_system_is_refused_at_start_and_reported(
 
 
 def test_nothing_is_refused_without_mount_information(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lock, "MOUNTS", tmp_path / "none")
+    monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path / "none"))
     assert lock.network_file_system(tmp_path) == ""
 
 

@@ -30,6 +30,7 @@ from fleetwarden.domain.events.classification import (
     stated_class,
 )
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
+from fleetwarden.domain.parsing.dotted_paths import value_at
 
 __all__ = ["FIELDS", "SOURCE", "read"]
 
@@ -55,7 +56,10 @@ def read(
 
     def of(field: str) -> Any:
         if mapping and field in mapping:
-            return _at(body, mapping[field])
+            try:
+                return value_at(body, mapping[field])
+            except KeyError:
+                return None
         return next((body[key] for key in FIELDS[field] if body.get(key) not in (None, "")), None)
 
     status = (first_text(of("status")).lower() or "unknown")[:64]
@@ -99,15 +103,3 @@ def read(
             repeating=True,
         )
     ]
-
-
-def _at(body: Any, path: str) -> Any:
-    """Return the value at a dotted path, or None."""
-    for key in path.split("."):
-        if isinstance(body, Mapping):
-            body = body.get(key)
-        elif isinstance(body, list) and key.isascii() and key.isdigit() and int(key) < len(body):
-            body = body[int(key)]
-        else:
-            return None
-    return body

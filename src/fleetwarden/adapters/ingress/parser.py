@@ -6,12 +6,12 @@ skipped and reported, so that it does not lose its batch.  Errors never quote th
 
 from __future__ import annotations
 
-import email.parser
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
+from python_multipart.multipart import File, create_form_parser
 
 from fleetwarden.adapters.ingress import alertmanager, generic, grafana, portainer, uptime_kuma
 from fleetwarden.adapters.ingress.limits import Shape, require_within, shape_of
@@ -25,14 +25,12 @@ __all__ = ["EVENTS_MAX", "KINDS", "UnreadableEvents", "read_events"]
 EVENTS_MAX: Final = 10_000
 EVENT_BYTES_MAX: Final = 64 * 1024
 FORM_FIELDS_MAX: Final = 32
-FORM_HEAD_BYTES_MAX: Final = 2048  # the headers of one field
 KINDS: Final = (alertmanager.SOURCE, uptime_kuma.SOURCE, grafana.SOURCE, portainer.SOURCE, generic.SOURCE)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?")
 _ESCAPE = re.compile(rb"(?i)\\(?:\\|ud[89ab]..\\ud[c-f]..|(ud[89a-f][0-9a-f]{2}))")  # group 1: a lone surrogate
 _STATUS_TWICE = re.compile(  # before Python 3.11.5, a possessive group can keep a failed alternative's position
     rb'"(?<!\\")status"\s*:(?>(?:[^{}"]++|"(?!status"\s*:)(?>(?:[^"\\]++|\\.)*)"|\{[^{}]*+\})*)"status"\s*:'
 )
-_END_OF_HEAD = re.compile(rb"\n\r?\n")
 _DECODE = msgspec.json.Decoder().decode
 _ENCODE = msgspec.json.Encoder().encode
 
@@ -130,22 +128,30 @@ def _described(value: Any) -> str:
 
 
 def _form_field(body: bytes, content_type: str) -> bytes:
-    """Extract the `data` field, which holds the JSON in Uptime Kuma's form-data mode.  Only headers are parsed."""
-    parser = email.parser.HeaderParser()
-    try:
-        boundary = parser.parsestr(f"Content-Type: {content_type[:FORM_HEAD_BYTES_MAX]}").get_boundary("")
-        delimiter = b"\n--" + boundary.encode("ascii")
-        body = b"\n" + body
-        if body.count(delimiter) > FORM_FIELDS_MAX + 1:
+    """Extract the `data` field, which holds the JSON in Uptime Kuma's form-data mode."""
+    fields: list[tuple[bytes | None, bytes]] = []
+
+    def keep(name: bytes | None, value: bytes) -> None:
+        if len(fields) == FORM_FIELDS_MAX:
             raise Refused(f"the form has over {FORM_FIELDS_MAX} fields", code="too_large", hint="send only data")
-        for part in body.split(delimiter)[1:]:
-            if end := _END_OF_HEAD.search(part, 0, FORM_HEAD_BYTES_MAX):
-                field = parser.parsestr(part[: end.start()].partition(b"\n")[2].decode("latin-1"))
-                if field.get_param("name", header="content-disposition") == "data":
-                    field.set_payload(part[end.end() :].decode("ascii", "surrogateescape"))
-                    return cast("bytes", field.get_payload(decode=True))
-    except (ValueError, LookupError, AttributeError, TypeError) as error:
+        fields.append((name, value))
+
+    def keep_file(file: File) -> None:
+        file.file_object.seek(0)
+        keep(file.field_name, file.file_object.read())
+
+    try:
+        create_form_parser(
+            {"Content-Type": content_type.encode("latin-1")},
+            on_field=lambda field: keep(field.field_name, field.value or b""),
+            on_file=keep_file,
+            config={"MAX_MEMORY_FILE_SIZE": len(body)},  # so that no upload is written to disk
+        ).write(body)
+    except ValueError as error:
         raise UnreadableEvents("the form cannot be read") from error
+    for name, value in fields:
+        if name == b"data":
+            return value
     raise UnreadableEvents("the form has no field data", hint="send JSON, or a form whose field data is JSON")
 
 

@@ -195,8 +195,9 @@ def _read(response: httpx2.Response, end: float) -> bytes:
 
 def _next_query(response: httpx2.Response) -> str:
     """Only the link's query is used: its host must not be followed, and a virtual repository gives a wrong path."""
-    links = re.findall(r"<([^<>]*)>([^<]*)", response.headers.get("link", ""))
-    return next((url.partition("?")[2] for url, rest in links if re.search(r"""(?i)rel *= *["']?next\b""", rest)), "")
+    # The relation is searched for, because a header may end with a comma, which `links` leaves in its last key.
+    following = (link for link in response.links.values() if "next" in link.get("rel", "").lower())
+    return next((link["url"].partition("?")[2] for link in following), "")
 
 
 def _quota(headers: httpx2.Headers) -> tuple[int, int] | None:

@@ -13,6 +13,7 @@ from fleetwarden.adapters.signal_sources.batches import QUERY_S
 from fleetwarden.adapters.signal_sources.http_client import HttpClient
 from fleetwarden.domain.errors import NotFound, Retryable
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.parsing.dotted_paths import value_at
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.sources import SourceSpec
 
@@ -48,17 +49,11 @@ class JsonDocuments:
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise Retryable(f"{self._spec.name} did not respond with JSON: {error}"[:300]) from error
 
-    def _number(self, value: JsonValue, path: str) -> float:
-        """Follow keys and indexes that are separated by dots. `#` is the length of a list, and `.` the document."""
-        for step in (part.replace("\\.", ".") for part in re.split(r"(?<!\\)\.", path) if part):
-            if isinstance(value, list) and step == "#":
-                value = len(value)
-            elif isinstance(value, list) and re.fullmatch("[0-9]{1,9}", step) and int(step) < len(value):
-                value = value[int(step)]
-            elif isinstance(value, dict) and step in value:
-                value = value[step]
-            else:
-                raise NotFound(f"the response of {self._spec.name} has no {path}: {step} is missing")
+    def _number(self, document: JsonValue, path: str) -> float:
+        try:
+            value = value_at(document, path)
+        except KeyError as error:
+            raise NotFound(f"the response of {self._spec.name} has no {path}: {error.args[0]} is missing") from None
         try:
             return float(str(value))
         except ValueError:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 import yaml
 
+from fleetwarden.app.config.yaml_text import Dumper
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import CLIENT_VARIABLES
 from fleetwarden.domain.errors import Misconfigured
@@ -24,13 +24,6 @@ groups:
   default: {mode: dry_run}     # actions are only simulated; change to live to execute them
 
 """
-
-
-class _Dumper(yaml.SafeDumper):
-    """Also quotes names such as 1e3 and 08, which are numbers in YAML 1.2."""
-
-
-_Dumper.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"\d[\w.-]*$"), list("0123456789"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +61,7 @@ class Discovered:
         """fleet.yml in dry-run mode, with one selector that heals all workloads and updates the labelled ones."""
         given = {flag: value for flag, value in flags.items() if value is not None}
         selector = {"from": source, **given, "opt_in": ["update"], "group": "default"}
-        listed = yaml.dump({"discover": [selector]}, Dumper=_Dumper, sort_keys=False, default_flow_style=None)
+        listed = yaml.dump({"discover": [selector]}, Dumper=Dumper, sort_keys=False, default_flow_style=None)
         return f"version: 1\n\n{DRY_RUN_GROUP}{listed}"
 
     def registry(self, *, dry_run: bool = False, follow: Track | None = None) -> str:
@@ -79,7 +72,7 @@ class Discovered:
             for entry in self.found.services
         ]
         notes = "".join(f"# {' '.join(note.split())}\n" for note in self.notes)
-        services = yaml.dump({"services": entries}, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=120)
+        services = yaml.dump({"services": entries}, Dumper=Dumper, sort_keys=False, default_flow_style=None, width=120)
         hint = FOLLOW_HINT if dry_run and follow is None else ""
         return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}{hint}"
 

@@ -40,7 +40,7 @@ def plain(service: str, tuning: Tuning) -> dict[str, JsonValue]:
 
 def block_text(tuning: Tuning) -> str:
     """The tuned block, to paste under the service."""
-    return "\n".join(block_lines("scaling", tuning.trials[0].scaling, width=90))
+    return "\n".join(block_lines("scaling", tuning.trials[0].scaling))
 
 
 def table(tuning: Tuning) -> list[list[str]]:

@@ -14,13 +14,13 @@ import struct
 from pathlib import Path
 
 import msgspec
+import psutil
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
 
 __all__ = ["LockHolder", "Ownership", "lock_holder", "lock_path", "network_file_system", "refuse_network_file_system"]
 
-MOUNTS = Path("/proc/self/mountinfo")
 _OVER_A_NETWORK = frozenset(
     {"afs", "beegfs", "ceph", "cifs", "coda", "glusterfs", "gpfs", "lustre", "ncpfs", "nfs", "nfs4", "orangefs"}
     | {"pvfs2", "smb3", "smbfs"}
@@ -31,27 +31,13 @@ _OVER_A_NETWORK = frozenset(
 def network_file_system(path: Path) -> str:
     """Return the type of network file system that contains `path`, or "". The path need not exist."""
     try:
-        lines = MOUNTS.read_text(encoding="utf-8", errors="surrogateescape").splitlines()
+        mounts = psutil.disk_partitions(all=True)
     except OSError:
         return ""
-    real, best, kind = path.resolve(), Path(), ""
-    for line in lines:
-        before, separator, after = line.partition(" - ")
-        fields = before.split()
-        if not separator or len(fields) < 5 or not after:
-            continue
-        mounted = Path(_unescaped(fields[4]))
-        if real.is_relative_to(mounted) and len(mounted.parts) >= len(
-            best.parts
-        ):  # a later mount on the same path hides the earlier one
-            best, kind = mounted, after.split()[0]
+    kinds = {Path(mount.mountpoint): mount.fstype for mount in mounts}  # a later mount hides an earlier one
+    real = path.resolve()
+    kind = next((kinds[folder] for folder in (real, *real.parents) if folder in kinds), "")
     return kind if kind in _OVER_A_NETWORK else ""
-
-
-def _unescaped(text: str) -> str:
-    for code, character in (("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")):
-        text = text.replace(code, character)
-    return text
 
 
 def refuse_network_file_system(database: Path) -> None:
