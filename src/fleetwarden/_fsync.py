@@ -1,11 +1,16 @@
-"""Flushes a file or folder to disk, for the store and the adapters, which may not import each other."""
+"""Durable and atomic writes, for the store and the adapters, which may not import each other."""
 
 from __future__ import annotations
 
+import errno
 import os
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import BinaryIO
 
-__all__ = ["fsync_path"]
+__all__ = ["atomic_write", "fsync_path"]
 
 
 def fsync_path(path: Path) -> None:
@@ -15,3 +20,29 @@ def fsync_path(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+@contextmanager
+def atomic_write(path: Path, *, mode: int = 0o600, concurrent: bool = False) -> Iterator[BinaryIO]:
+    """Open a temporary file that durably replaces `path` if the block succeeds. Raises OSError.
+
+    The umask applies to `mode`. The temporary file is `.NAME.new`, so the next write removes what a crash has left.
+    Writers that hold no common lock set `concurrent`, and each gets its own `.NAME.RANDOM.new`.
+    """
+    unique = f".{secrets.token_hex(8)}" if concurrent else ""
+    temporary = path.with_name(f".{path.name}{unique}.new")
+    temporary.unlink(missing_ok=True)  # a leftover may have another mode, or be a link
+    try:
+        with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(path)
+    except BaseException:
+        temporary.unlink(missing_ok=True)
+        raise
+    try:
+        fsync_path(path.parent)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.EACCES):  # a shared or write-only folder cannot be synced
+            raise

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import gzip
-import os
-import secrets
 from collections.abc import Iterable
 from pathlib import Path
 
-from fleetwarden._fsync import fsync_path
+from fleetwarden._fsync import atomic_write, fsync_path
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.identifiers import canonical_json
 from fleetwarden.domain.ledger import FORMAT, Seal
@@ -27,19 +25,15 @@ class ArchiveFolder:
 
     def write(self, previous: Seal | None, last: Seal, items: Iterable[LedgerItem]) -> None:
         file = self._folder / archive_name(last.number, last.digest)
-        partial = file.with_name(f".{file.name}.{secrets.token_hex(8)}")  # planes in containers share one pid
         follows = None if previous is None else archive_name(previous.number, previous.digest)
         try:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with partial.open("wb") as output:
-                partial.chmod(0o600)
-                with gzip.GzipFile("", "wb", compresslevel=6, fileobj=output) as compressed:
-                    compressed.write(canonical_json({"type": "range", "format": FORMAT, "follows": follows}) + b"\n")
-                    compressed.writelines(canonical_json(item) + b"\n" for item in items)
-                output.flush()
-                os.fsync(output.fileno())
-            partial.replace(file)
-            fsync_path(self._folder)
+            with (
+                atomic_write(file, concurrent=True) as output,
+                gzip.GzipFile("", "wb", compresslevel=6, fileobj=output) as compressed,
+            ):
+                compressed.write(canonical_json({"type": "range", "format": FORMAT, "follows": follows}) + b"\n")
+                compressed.writelines(canonical_json(item) + b"\n" for item in items)
             fsync_path(self._folder.parent)
             for leftover in self._folder.glob(".ledger-*.jsonl.gz.*"):  # of a crash; a live writer would try again
                 with contextlib.suppress(OSError):
@@ -49,6 +43,3 @@ class ArchiveFolder:
                 f"the ledger archive {file} cannot be written: {error.strerror}",
                 hint="its rows stay in the store; check FLEET_ARCHIVE_DIR",
             ) from error
-        finally:
-            with contextlib.suppress(OSError):
-                partial.unlink()

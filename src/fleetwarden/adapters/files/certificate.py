@@ -8,7 +8,6 @@ A plane runs this as a program, so that it does not keep the cryptography librar
 from __future__ import annotations
 
 import ipaddress
-import os
 import sys
 from collections.abc import Collection
 from contextlib import suppress
@@ -20,6 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from fleetwarden._fsync import atomic_write
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
 
@@ -48,13 +48,8 @@ def ensure_certificate(file: Path, hosts: Collection[str], now: Micros) -> str:
     certificate, pem = builder.sign(key, hashes.SHA256()), serialization.Encoding.PEM
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     try:
-        with os.fdopen(
-            os.open(fresh := file.with_suffix(".new"), os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb"
-        ) as out:
-            out.write(certificate.public_bytes(pem) + private)
-            out.flush()
-            os.fsync(out.fileno())
-        fresh.replace(file)
+        with atomic_write(file) as output:
+            output.write(certificate.public_bytes(pem) + private)
     except OSError as error:
         raise Misconfigured(f"{file} cannot be written: {error.strerror}") from error
     return _fingerprint(certificate)

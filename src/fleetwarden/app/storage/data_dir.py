@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from fleetwarden._fsync import atomic_write
 from fleetwarden._ready import ADDRESS_FILE
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.settings import Settings
@@ -201,16 +202,9 @@ def keep_token(settings: Settings, secret: str) -> Path:
 
 def write_secret(file: Path, secret: str) -> Path:
     """Atomically replace `file` with a one-line secret, mode 0600. Raises Misconfigured."""
-    fresh = file.with_name(f"{file.name}.{os.getpid()}.new")
     try:
-        descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-        try:
-            os.fchmod(descriptor, 0o600)  # a leftover of an earlier process may have other bits
-            os.write(descriptor, f"{secret}\n".encode())
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
-        fresh.replace(file)
+        with atomic_write(file, concurrent=True) as output:
+            output.write(f"{secret}\n".encode())
     except OSError as error:
         raise Misconfigured(f"{file} cannot be written: {error.strerror}") from error
     return file

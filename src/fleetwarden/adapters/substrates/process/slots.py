@@ -20,6 +20,7 @@ from typing import TypeVar
 
 import msgspec
 
+from fleetwarden._fsync import atomic_write, fsync_path
 from fleetwarden.adapters.substrates.process.folder_cache import FolderCache
 from fleetwarden.adapters.substrates.process.proc import ProcessId
 from fleetwarden.domain.actions import Revision
@@ -212,6 +213,7 @@ class SlotFiles:
         """Make the spare the slot's process, atomically."""
         with self._alone(service):
             self._path(service, index, spare=True).replace(self._path(service, index))
+            fsync_path(self.folder / service)
 
     def remove_spare(self, service: str, *indices: int) -> None:
         self._unlink(service, *(self._path(service, index, spare=True) for index in indices))
@@ -267,19 +269,19 @@ class SlotFiles:
             with self._alone(service):
                 for path in paths:
                     path.unlink(missing_ok=True)
+                fsync_path(self.folder / service)
 
     @contextlib.contextmanager
     def _alone(self, service: str) -> Iterator[None]:
-        """Lock the service's folder for writing, and sync it afterwards."""
+        """Lock the service's folder for writing."""
         folder = self.folder / service
         with self._locks[hash(service) % _LOCKS]:
             try:
                 if not folder.is_dir():
                     folder.mkdir(mode=0o750, parents=True, exist_ok=True)
-                    _sync_folder(folder.parent)
+                    fsync_path(folder.parent)
                 with _held(folder):
                     yield
-                    _sync_folder(folder)
             except OSError as error:
                 name = error.filename or folder
                 raise Retryable(f"{name} cannot be written: {error.strerror}", code="slot_unwritable") from error
@@ -290,14 +292,8 @@ def _readable(files: ServiceFiles) -> bool:
 
 
 def _replace(path: Path, body: bytes) -> None:
-    temporary = path.with_name(f".{path.name}.new")
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    try:
-        os.write(descriptor, body)
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-    temporary.replace(path)
+    with atomic_write(path) as file:
+        file.write(body)
 
 
 def _decode(path: Path, kind: type[R]) -> R | Unreadable | None:
@@ -333,13 +329,5 @@ def _held(folder: Path) -> Iterator[None]:
                     raise OSError(errno.EAGAIN, reason, str(folder)) from None
             time.sleep(_HELD_STEP_S)
         yield
-    finally:
-        os.close(descriptor)
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
     finally:
         os.close(descriptor)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from threading import Lock, Timer
 
+from fleetwarden._fsync import atomic_write
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.placeholders import expand
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
@@ -70,9 +71,8 @@ class Upstreams:
                 return
             self._loaded.pop(service.name, None)  # a reload that fails may still take effect
             try:
-                fresh = path.with_name(f".{path.name}.new")
-                fresh.write_text(text, encoding="utf-8")
-                fresh.replace(path)
+                with atomic_write(path, mode=0o666) as file:
+                    file.write(text.encode())
             except OSError as error:
                 raise Refused(f"{path} cannot be written: {error.strerror}", code="upstream_failed") from error
             if upstream.reload:

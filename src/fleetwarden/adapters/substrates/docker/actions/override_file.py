@@ -8,6 +8,8 @@ from threading import Lock
 
 import yaml
 
+from fleetwarden._fsync import atomic_write
+
 __all__ = ["record_images"]
 
 HEADER = "# Written by fleetwarden: the images that it has deployed. Edits are overwritten.\n"
@@ -24,9 +26,8 @@ def record_images(file: str, images: Mapping[str, str]) -> str:
                 return f"{file} was not updated, because fleetwarden did not write it; name another override_file"
             services = dict((yaml.safe_load(text) or {}).get("services") or {})
             services |= {service: {"image": image} for service, image in images.items()}
-            fresh = path.with_name(f".{path.name}.new")
-            fresh.write_text(HEADER + yaml.safe_dump({"services": services}), encoding="utf-8")
-            fresh.replace(path)
+            with atomic_write(path, mode=0o666) as output:
+                output.write((HEADER + yaml.safe_dump({"services": services})).encode())
         except (OSError, ValueError, TypeError, AttributeError, yaml.YAMLError) as error:
             return f"{file} was not updated: {getattr(error, 'strerror', None) or 'it is damaged; delete it'}"
     return ""

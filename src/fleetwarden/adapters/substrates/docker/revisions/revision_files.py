@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import tempfile
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import TypeVar
 import msgspec
 import structlog
 
+from fleetwarden._fsync import atomic_write
 from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
@@ -128,12 +128,5 @@ def _replace(path: Path, body: bytes) -> None:
     """Atomically, with mode 0600."""
     for folder in reversed(path.parents[:3]):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor, fresh = tempfile.mkstemp(suffix=".new", dir=path.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(body)
-            file.flush()
-            os.fsync(file.fileno())
-        Path(fresh).replace(path)
-    finally:
-        Path(fresh).unlink(missing_ok=True)
+    with atomic_write(path, concurrent=True) as file:
+        file.write(body)

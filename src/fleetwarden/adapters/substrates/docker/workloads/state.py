@@ -6,7 +6,6 @@ rollback without a recorded image is refused.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from threading import RLock
@@ -15,6 +14,7 @@ from typing import Any, NamedTuple
 import msgspec
 import structlog
 
+from fleetwarden._fsync import atomic_write
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
@@ -489,12 +489,8 @@ class EndpointState:
                 return
             try:
                 self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-                fresh = self._path.with_suffix(".new")
-                with fresh.open("wb") as file:
+                with atomic_write(self._path) as file:
                     file.write(msgspec.json.encode(self._content))
-                    file.flush()
-                    os.fsync(file.fileno())
-                fresh.replace(self._path)
                 self._dirty = False
             except OSError as error:
                 log.warning("cannot save Docker state", path=str(self._path), error=str(error))
