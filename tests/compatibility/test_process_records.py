@@ -1,6 +1,5 @@
 """Digests and fields that 0.1.0 stored for local processes.  The expected values come from that release."""
 
-
 from msgspec.structs import asdict, replace
 
 from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
