@@ -107,6 +107,7 @@ def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_sna
     rig.docker("exec", "--detach", copier, "touch", "/tmp/go")
     assert (notes.ended("deploy"), notes.running()) == (["succeeded"], {"shop-web-1": "2"})
     await_verdict(world)
+    rig.docker("tag", IMAGE, "localhost/held-cp")  # the restore copies too, and must not wait
     [copy] = notes.copies()
     assert (ran := world.run("snapshots", "restore", "shop-web", copy["id"], "--wait")).code == 0, ran
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
