@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import HealthCheck, settings
 
+from fleetwarden.domain import wall_time
 from scripts.components import COMPONENTS, in_ci
 
 if TYPE_CHECKING:
@@ -100,6 +101,14 @@ def postgresql() -> Iterator[Cluster]:
 
     with cluster() as running:
         yield running
+
+
+@pytest.fixture(autouse=True)
+def _own_wall_time():
+    """A plane that a test leaves running must not convert the times of later tests."""
+    before = list(wall_time._installed)
+    yield
+    wall_time._installed[:] = [each for each in before if each in wall_time._installed]
 
 
 @pytest.fixture(scope="session", autouse=True)

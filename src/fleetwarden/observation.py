@@ -7,6 +7,7 @@ from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.app.plugins.injection import set_fleet_observer
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
+from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.observation import FleetObserver
 
 __all__ = [
@@ -19,5 +20,6 @@ __all__ = [
     "Retryable",
     "Service",
     "ServiceStatus",
+    "from_wall",
     "set_fleet_observer",
 ]

@@ -10,9 +10,12 @@ import ctypes
 import secrets
 import sys
 import time
+from functools import cache
+from pathlib import Path
 from threading import TIMEOUT_MAX, Event
 
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.ports.system import Boot
 
 __all__ = ["SystemClock", "SystemIds", "trim_heap"]
 
@@ -26,6 +29,14 @@ def trim_heap() -> None:
         _MALLOC_TRIM(ctypes.c_size_t(0))
 
 
+@cache
+def _boot_id() -> str:
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+    except OSError:
+        return ""
+
+
 class SystemClock:
     """Clock port over this machine."""
 
@@ -36,6 +47,12 @@ class SystemClock:
     def monotonic(self) -> float:
         """Seconds since some fixed moment; unaffected by steps of the wall clock."""
         return time.monotonic()
+
+    def boot(self) -> Boot:
+        """Only Linux identifies a boot. Its monotonic clock stands still during a suspension."""
+        if sys.platform != "linux":
+            return Boot()
+        return Boot(_boot_id(), time.clock_gettime(time.CLOCK_BOOTTIME) - time.monotonic())
 
     def wait(self, event: Event, timeout_s: float) -> bool:
         """Wait until `event` is set or `timeout_s` (≥ 0) passed; returns whether it is set."""

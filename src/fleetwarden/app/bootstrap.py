@@ -96,6 +96,7 @@ from fleetwarden.controllers.runtime.rest import Rest
 from fleetwarden.controllers.runtime.scheduler import Loop, Subscription
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Worker
+from fleetwarden.domain import wall_time
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.fleet import Service
@@ -109,6 +110,7 @@ from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
 from fleetwarden.store.factory import require_capabilities
 from fleetwarden.store.sqlite.engine import SqliteStore
+from fleetwarden.store.timekeeper import timekeeper_of
 
 if TYPE_CHECKING:
     from fleetwarden.app.diagnostics.metrics import Metrics
@@ -161,17 +163,19 @@ class Plane:
             require_capabilities(store)  # a store opened here has already been tested
         self.store: Store = store if store is not None else open_migrated(settings, self.clock)
         self._owns_store = store is None
+        self._time = timekeeper_of(self.store, self.clock)  # the clock of every part that reads `now`
         self._restore_configuration()
         self._mark = HighWaterMark(settings) if store is None else None
         self.holder = f"{settings.fleet_host}:{os.getpid()}:{self.ids.new()}"
         self.wakes = Wakeups()
         if configuration is None:
             self._add_selected_workloads()
+        self._unfollow = wall_time.follow(self._time)
         self._admin_token = initial_token.watched(self.store, settings)
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         self._fleet_id = fleet_id(settings, self.store, self.ids)
-        self._substrates = built = substrates.Substrates(settings, self.clock, self._fleet_id, self._ended)
+        self._substrates = built = substrates.Substrates(settings, self._time, self._fleet_id, self._ended)
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
@@ -217,7 +221,7 @@ class Plane:
                 self.store.close()
             raise
         self.configuration = SelectedConfiguration(
-            self.configuration, self.clock, settings.client_variables, self.store, settings.fleet_host
+            self.configuration, self._time, settings.client_variables, self.store, settings.fleet_host
         )
 
     def _join_cluster(self) -> None:
@@ -374,7 +378,7 @@ class Plane:
         self.provider: ScalingSignalProvider = self.autoscaling.sources.provider
         self.signals, self.lineages, self.shadows = self.autoscaling.operations()
         self.push = ReconcileTrigger(
-            self.clock, self.reconciler, self.wakes, self._reconciler_lease, self._publish_soon
+            self._time, self.reconciler, self.wakes, self._reconciler_lease, self._publish_soon
         )
         self.components = Components(self._context(self.push))
         self.messages = self.components.notifications.views
@@ -433,7 +437,7 @@ class Plane:
     def _context(self, trigger: ReconcileTrigger) -> ComponentContext:
         return ComponentContext(
             settings=self.settings,
-            clock=self.clock,
+            clock=self._time,
             ids=self.ids,
             store=self.store,
             configuration=self.configuration,
@@ -716,8 +720,8 @@ class Plane:
             self.store, self.configuration, self.sightings, self.wakes, acting=self.acting, autoscaling=scaling
         )
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
-        self.trends = Trends(self.clock, self.store, self.configuration, self.fleet, self.autoscaling.standing)
-        self.replicas = Replicas(self.clock, self.store, self.configuration, self.fleet, self._substrates.usage)
+        self.trends = Trends(self._time, self.store, self.configuration, self.fleet, self.autoscaling.standing)
+        self.replicas = Replicas(self._time, self.store, self.configuration, self.fleet, self._substrates.usage)
         self.sessions = Sessions(self.store, self._fleet_id)
         self.public_url = str(settings.fleet_public_url or "")
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
@@ -797,6 +801,7 @@ class Plane:
             self.neighbours.close()
         self._mark_progress()
         self.store.close()
+        self._unfollow()
         if ended and self._liveness is not None:
             self._liveness.release()
             self._liveness = None

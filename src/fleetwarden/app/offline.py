@@ -17,6 +17,7 @@ from fleetwarden.app.updates.operations import UpdateOperations
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.domain.wall_time import follow
 from fleetwarden.ports.system import Clock
 
 __all__ = [
@@ -45,6 +46,7 @@ class Offline:
     def __init__(self, settings: Settings) -> None:
         clock = SystemClock()
         self.store = open_migrated(settings, clock)
+        self._unfollow = follow(self.store.time)
         self._mark = HighWaterMark(settings)
         self.epochs = EpochOperations(self.store)
         self.configuration = configuration = configuration_of(settings, clock)
@@ -63,3 +65,4 @@ class Offline:
     def close(self) -> None:
         self._mark.advance(self.store)
         self.store.close()
+        self._unfollow()

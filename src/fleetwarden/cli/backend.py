@@ -14,6 +14,7 @@ from typing import Any, Protocol, cast
 
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.wall_time import from_wall, to_wall
 from fleetwarden.presentation.times import instant_of
 
 __all__ = ["Backend", "LocalBackend", "RemoteBackend", "opened"]
@@ -164,7 +165,7 @@ class LocalBackend:
             return False
 
     def now(self) -> datetime | None:
-        return instant_of(self._store.read(lambda tx: tx.now()))
+        return instant_of(to_wall(self._store.read(lambda tx: tx.now())))
 
     def page(self, topic: str, filters: Mapping[str, object]) -> Item:
         from fleetwarden.domain.identifiers import instant
@@ -172,7 +173,7 @@ class LocalBackend:
 
         given: dict[str, Any] = {name: value for name, value in filters.items() if value is not None}
         if "since" in given:
-            given["since"] = instant(datetime.fromisoformat(str(given["since"])))
+            given["since"] = from_wall(instant(datetime.fromisoformat(str(given["since"]))))
         if "cursor" in given:
             given["before"] = int(given.pop("cursor"))
         if topic == "updates":

@@ -6,7 +6,7 @@ import re
 from datetime import UTC
 
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.identifiers import SECOND, rfc3339
+from fleetwarden.domain.identifiers import SECOND, wall_rfc3339
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.presentation.times import parsed
 
@@ -40,7 +40,7 @@ def since_of(text: object, now_micros: int) -> str | None:
     if when is not None:
         return when.astimezone(UTC).isoformat().replace("+00:00", "Z")
     try:
-        return rfc3339(now_micros - int(span_s(stripped) * SECOND))
+        return wall_rfc3339(now_micros - int(span_s(stripped) * SECOND))
     except ValueError as error:
         raise Misconfigured(
             f"--since {stripped!r} is not a valid time",

@@ -15,6 +15,7 @@ from typing import Any, TypeAlias, overload
 import msgspec
 
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.wall_time import to_wall
 
 __all__ = [
     "SECOND",
@@ -33,6 +34,7 @@ __all__ = [
     "seconds",
     "show_id",
     "show_replica",
+    "wall_rfc3339",
 ]
 
 Micros: TypeAlias = int  # microseconds since the epoch, UTC
@@ -89,10 +91,13 @@ def rfc3339(at: Micros) -> str: ...
 @overload
 def rfc3339(at: Micros | None) -> str | None: ...
 def rfc3339(at: Micros | None) -> str | None:
-    """`2027-01-31T12:00:00.000000Z`, or None for None."""
-    if at is None:
-        return None
-    whole, micros = divmod(at, SECOND)
+    """A store time by the wall clock: `2027-01-31T12:00:00.000000Z`, or None for None."""
+    return None if at is None else wall_rfc3339(to_wall(at))
+
+
+def wall_rfc3339(wall: Micros) -> str:
+    """Format a time that was read from a wall clock."""
+    whole, micros = divmod(wall, SECOND)
     return (_NAIVE_EPOCH + timedelta(0, whole, micros)).isoformat("T", "microseconds") + "Z"
 
 

@@ -670,8 +670,8 @@ class Tx(Protocol):
     def now(self) -> Micros:
         """Return the store's time, which is constant within a transaction.
 
-        PostgreSQL uses the database clock, read after the admission lock if that was taken. SQLite uses the local
-        clock, adjusted to be strictly increasing.
+        It is the wall clock minus its steps, and never goes back. PostgreSQL uses the database clock, read after the
+        admission lock if that was taken. SQLite uses the local clock, adjusted to be strictly increasing.
         """
 
     def lock_admission(self, *, exclusive: bool) -> None:

@@ -8,17 +8,28 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from threading import Event
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 
-__all__ = ["Clock", "IdSource", "Notice", "Notifier"]
+__all__ = ["Boot", "Clock", "IdSource", "Notice", "Notifier"]
+
+
+class Boot(NamedTuple):
+    """The machine's current boot. `Clock.monotonic` plus `suspended_s` is its uptime, if it has an `id`."""
+
+    id: str = ""
+    suspended_s: float = 0.0
+    simulated: bool = False
 
 
 class Clock(Protocol):
-    """Time.  `now` may step; `monotonic` never goes back and is for durations only."""
+    """Time.  `now` may step; `monotonic` never goes back and is for durations only.
+
+    With the optional method `boot() -> Boot`, a step is also detected while no plane runs.
+    """
 
     def now(self) -> Micros:
         """Microseconds since the epoch by this machine's clock.  No rule reads it: rules read `tx.now()`."""

@@ -9,6 +9,7 @@ import hashlib
 from threading import Event, Lock
 
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.ports.system import Boot
 
 __all__ = ["START", "FakeClock", "FakeIds"]
 
@@ -25,6 +26,7 @@ class FakeClock:
         self._lock = Lock()
         self._elapsed: Micros = 0
         self._base = now
+        self._boot = Boot(f"simulated-{now}", simulated=True)
 
     def now(self) -> Micros:
         with self._lock:
@@ -33,6 +35,9 @@ class FakeClock:
     def monotonic(self) -> float:
         with self._lock:
             return self._elapsed / SECOND
+
+    def boot(self) -> Boot:
+        return self._boot
 
     def wait(self, event: Event, timeout_s: float) -> bool:
         """Return immediately, advancing the clock by the timeout if the event is not set."""

@@ -13,6 +13,7 @@ from tests.histories.guarantees.simulated.world import play
 from tests.histories.guarantees.story import (
     generate,
     generate_application,
+    generate_clock_steps,
     generate_decisions,
     generate_fixes,
     generate_halts,
@@ -72,6 +73,7 @@ if __name__ == "__main__":
         ("--withdrawals", generate_withdrawals, "a release that ends between its job and its first replica"),
         ("--rejections", generate_rejections, "an update or rollback of which the engine rejects a write"),
         ("--halts", generate_halts, "an update with a snapshot, or its rollback, that ends halfway"),
+        ("--clock", generate_clock_steps, "a step of the clock, with or without a window for deploys"),
         ("--rare-passes", generate_rare_passes, "the general histories under the reconciler's built-in interval"),
     ):
         parser.add_argument(flag, dest="generator", action="store_const", const=generator, help=f"play {subject}")

@@ -1,8 +1,10 @@
 """The configuration files of a story, as a user would write them. Timings are those that `init` writes."""
 
 import json
+from datetime import UTC, datetime
 
-from tests.histories.guarantees.story import PROCESS
+from fleetwarden.testing.system import START
+from tests.histories.guarantees.story import PROCESS, WINDOW_S
 
 JOBS_PER_REPLICA = 10
 
@@ -33,10 +35,18 @@ def entry(story, shape, version, *, mistyped=False, **substrate):
     return {"name": shape.name, **substrate} | {key: value for key, value in optional.items() if value}
 
 
+def _window(story):
+    if story.window_at is None:
+        return {}
+    ends = (datetime.fromtimestamp(START / 1e6 + story.window_at + after_s, UTC) for after_s in (0, WINDOW_S))
+    return {"maintenance_window": {"hours": "-".join(f"{end:%H:%M}" for end in ends)}}
+
+
 def write(folder, story, entries, webhook, *, phone=None):
     def rule(kind, most):
         tier = "approval_required" if kind in story.needs_approval else "auto_notify"
-        return {"kind": f"{kind}_service", "target": "*", "tier": tier, "rate_limit": {"max": most, "window_s": 3600}}
+        limited = {"tier": tier, "rate_limit": {"max": most, "window_s": 3600}}
+        return {"kind": f"{kind}_service", "target": "*"} | limited | (_window(story) if kind == "deploy" else {})
 
     limits = {"restart": story.restarts_per_hour, "start": 20, "deploy": 20, "rollback": 20, "scale": 240}
     jobs = {"source": "pushed", "kind": "queue", "aggregation": "fleet_total", "unit": "items"}

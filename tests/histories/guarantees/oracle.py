@@ -61,6 +61,8 @@ RULES = {
     "unnamed_version": 4,
     "repeated_message": 4,
     "unquiet": 1,
+    "closed_window": 2,
+    "unnamed_step": 4,
 }  # with the guarantee that each checks
 
 

@@ -10,6 +10,7 @@ from random import Random
 PROCESS, COMPOSE, SWARM, KUBERNETES = "process", "compose", "swarm", "kubernetes"
 FOREVER = math.inf
 MIGRATION_S = 100
+WINDOW_S = 3 * 3600
 BUILT_IN_INTERVAL_S = 120
 BYSTANDER = "bystander"  # no event touches it
 BUILDS = {
@@ -102,6 +103,8 @@ class Story:
     needs_approval: tuple[str, ...] = ()  # of restart, deploy and rollback
     observation_s: int = 10  # the reconciler's interval
     repeats: bool = True  # of its notification target
+    clock_errors: tuple[tuple[int, int], ...] = ()  # from this second on, the host's clock is ahead by so many
+    window_at: int | None = None  # the daily window for deploys opens so many seconds after the world's beginning
 
     __repr__ = _brief
 
@@ -312,6 +315,21 @@ def _without_snapshots(seed, platform, span_s=600, kinds=KINDS):
 def generate_rare_passes(seed):
     """The story of `generate` under the reconciler's built-in interval, which `init` shortens."""
     return replace(generate(seed), observation_s=BUILT_IN_INTERVAL_S)
+
+
+def generate_clock_steps(seed):
+    """A story of `generate` or `generate_releases` in which the host's clock steps, and may be corrected.
+
+    Half of them have a window for deploys, which is open only by the clock's last setting.
+    """
+    random = Random(f"clock {seed}")
+    story = (generate_releases if seed % 3 == 0 else generate)(seed)
+    at = 60 + max(0, random.choice(story.events).at + random.choice((-20, 2, 9, 25, 80)))
+    errors = [(at, 3600 * random.choice((-8766, -29, -5, 5, 29, 8766)))]
+    if random.random() < 0.5:
+        errors.append((at + random.choice((130, 300)), random.choice((0, 0, 12 * 3600))))
+    window_at = errors[-1][1] - 600 if random.random() < 0.5 else None
+    return replace(story, clock_errors=tuple(errors), window_at=window_at)
 
 
 def generate_releases(seed):

@@ -14,6 +14,7 @@ from tests.histories.guarantees.story import (
     Event,
     generate,
     generate_application,
+    generate_clock_steps,
     generate_decisions,
     generate_fixes,
     generate_halts,
@@ -202,6 +203,19 @@ def test_an_approved_restore_does_not_await_the_start_allowance_of_another_membe
 def test_the_guarantees_hold_when_the_engine_rejects_a_write():
     for seed in OF_REJECTIONS:
         check(generate_rejections(seed), f"--rejections {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(range(6), marks=pytest.mark.slow),
+        *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 200, 50)),
+    ],
+    ids=str,
+)
+def test_the_guarantees_hold_through_steps_of_the_clock(seeds):
+    for seed in seeds:
+        check(generate_clock_steps(seed), f"--clock {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():

@@ -16,7 +16,7 @@ from pathlib import Path
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import SqliteStore
-from fleetwarden.store.sqlite.session import LedgerTime
+from fleetwarden.store.sqlite.timekeeper import LocalTime
 from tests.histories.protocol import trace
 from tests.histories.protocol.scheduler import SimClock
 
@@ -37,7 +37,7 @@ class Engine:
         trace.empty(self.store._connection)
         self.store._clock = clock
         self.store._persisted = 0
-        self.store._time = LedgerTime(clock, 0)
+        self.store.time = LocalTime(clock)
 
     def close(self) -> None:
         self.store.close()

@@ -285,7 +285,7 @@ class History:
 
     def _port(self, substrate: str, point: str) -> None:
         if point == "observed":  # the state has been read, and the response is in flight
-            self.journal.event("look", substrate=substrate, at=self.engine._time.read())
+            self.journal.event("look", substrate=substrate, at=self.engine.time.read())
         self.scheduler.pause(point)
 
     def _told(self, effect: Effect) -> None:
@@ -354,11 +354,7 @@ class History:
             plane.wakes.wake(RECONCILER)
 
     def _step_clock(self) -> None:
-        """Step the clock: back at any time, forward only with no call in flight, since horizons rely on that clock."""
         hours = self.rng.choice((-3, -1, 1, 5))
-        under_way = self.engine.read(lambda tx: tx.outbox.in_state(OutboxState.RUNNING, OutboxState.RECOVERY_PENDING))
-        if hours > 0 and (under_way or any(substrate.on_its_way for substrate in self.substrates.values())):
-            return
         self.journal.line(f"the clock steps by {hours} h")
         self.clock.offset += hours * 3600 * SECOND
 

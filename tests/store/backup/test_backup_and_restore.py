@@ -7,7 +7,6 @@ import sqlite3
 import stat
 import threading
 
-import psycopg
 import pytest
 
 from fleetwarden.app.auth.identity import Caller, Forbidden, local_admin
@@ -265,17 +264,18 @@ def test_a_backup_of_a_newer_schema_is_refused(places, tmp_path):
 
 
 @pytest.mark.needs("postgresql")
-def test_a_server_whose_clock_is_behind_the_ledger_is_refused(places, tmp_path):
+def test_time_goes_on_from_the_backup_on_a_server_whose_clock_is_behind_it(places, tmp_path):
     source, target, file = places("sqlite"), places("postgresql"), tmp_path / "fleet.backup"
     source.filled()
     with sqlite3.connect(source.database) as connection:
         connection.execute("UPDATE journal SET at = at + 3600000000")
     connection.close()
     source.storage.back_up(file)
-    with pytest.raises(Misconfigured, match="the clock of PostgreSQL"):
-        target.storage.restore(file, replace=False)
-    with psycopg.connect(target.url) as server:
-        assert server.execute("SELECT count(*) FROM decisions").fetchone() == (0,)
+    target.storage.restore(file, replace=False)
+    store = target.open()
+    now, entries = store.read(lambda tx: (tx.now(), tx.journal.list(Page())))
+    assert now >= max(entry.at for entry in entries)
+    assert [round(step.size / 3600e6) for step in store.time.steps] == [-1]
 
 
 def test_an_operator_settles_an_unknown_action_only_after_its_horizon(places, tmp_path):

@@ -427,7 +427,7 @@ def test_a_plane_that_stalls_within_a_statement_loses_the_admission_lock(postgre
 
     with closing(engine.PostgresqlStore(url, SystemClock())) as other, closing(connect(url)) as stalled:
         stalled.execute("BEGIN; SET LOCAL idle_in_transaction_session_timeout = 10000")
-        PostgresqlSession(stalled, "stalled", writable=True)._lock_admission(True)
+        PostgresqlSession(stalled, None, "stalled", writable=True)._lock_admission(True)
         if stalled_in == "a pipeline":
             stalled.pgconn.enter_pipeline_mode()
             stalled.pgconn.send_query_params(b"SELECT 1", None)

@@ -441,10 +441,9 @@ def test_a_clock_that_steps_back_an_hour_does_not_open_a_budget(sqlite, store):
     assert first.at < second.at <= first.at + 10
     used = store.read(lambda tx: tx.decisions.uses("restart_service", "web", tx.now() - 100, dry_run=False, limit=9))
     assert [use.decision_seq for use in used] == [second.seq, first.seq]
-    assert "s behind the newest time in the ledger" in store.health().detail
-    sqlite.clock.step(3600 + 5)
+    sqlite.clock.step(3600)
+    sqlite.clock.advance(5)
     assert now(store) == pytest.approx(first.at + 5_000_000, abs=10)
-    assert store.health().detail == ""
 
 
 @pytest.mark.parametrize("act", [decide, write, lambda tx: tx.leases.acquire("tick", "0", "p", 1)])
@@ -495,15 +494,6 @@ def test_each_member_of_a_group_has_a_later_time_than_the_one_before(sqlite, sto
     ends = gathered.go()
     times = [ends[number] for number in range(6)]
     assert times == sorted(set(times))
-
-
-def test_after_a_step_back_time_flows_at_half_speed_until_the_clock_has_caught_up(sqlite, store):
-    before = now(store)
-    sqlite.clock.step(-3600)
-    sqlite.clock.advance(600)
-    assert now(store) == pytest.approx(before + 300_000_000, abs=10)
-    sqlite.clock.advance(6600)
-    assert now(store) == pytest.approx(before + 3600_000_000, abs=10)
 
 
 @given(steps=st.lists(st.floats(-86_400, 86_400, allow_nan=False), max_size=12))

@@ -19,6 +19,7 @@ from fleetwarden.domain.events.workloads import WORKLOAD_LABELS
 from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.domain.redaction import MASK, redact
 from fleetwarden.domain.secret_values import names_secret
+from fleetwarden.domain.wall_time import from_wall
 
 __all__ = [
     "FINGERPRINT_MAX",
@@ -188,7 +189,7 @@ def reported_time(value: Any) -> Micros | None:
     if isinstance(value, int | float):
         if not 0 < value < _LATEST / 1000:
             return None
-        return int(value * 1000) if value >= 1e11 else int(value * 1_000_000)
+        return from_wall(int(value * 1000) if value >= 1e11 else int(value * 1_000_000))
     if not isinstance(value, str) or len(value) > 64:
         return None
     try:
@@ -197,4 +198,4 @@ def reported_time(value: Any) -> Micros | None:
         at = instant(when)
     except (ValueError, OverflowError):
         return None
-    return at if when.year > _ZERO_YEAR and 0 < at < _LATEST else None
+    return from_wall(at) if when.year > _ZERO_YEAR and 0 < at < _LATEST else None

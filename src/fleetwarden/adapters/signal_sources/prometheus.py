@@ -25,6 +25,7 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.signals.sources import SourceSpec
+from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.signal_pages import ResponseValidator
 
 __all__ = [
@@ -296,7 +297,7 @@ def _reading(
         aggregation=definition.aggregation,
         unit=definition.unit,
         scope=definition.scope,
-        observed_at=int(times[key] * SECOND),
+        observed_at=from_wall(int(times[key] * SECOND)),
         version="+".join(sorted(known)[:4]),  # a mix matches no version, which blocks scaling down
         series=counts.get(key, len(found)),
         by_version={version: sum(own) / (len(own) if mean else 1) for version, own in known.items()},

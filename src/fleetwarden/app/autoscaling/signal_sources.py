@@ -23,6 +23,7 @@ from fleetwarden.adapters.signal_sources.direct import DirectSource
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
 from fleetwarden.adapters.signal_sources.sequential import as_provider
 from fleetwarden.adapters.signal_sources.usage import UsageSignals
+from fleetwarden.adapters.signal_sources.wall_clock import WallClockProvider
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.signals.gauges import QueueGauges
 from fleetwarden.controllers.signals.pushed import PushedSignals
@@ -213,7 +214,7 @@ def build(
     file = SignalsFile(settings.config_dir, default_url=url)
     authenticator = KeyedAuthenticator(file.current, settings.config_dir)
     if injected is not None:  # the file's definitions apply to its samples too
-        provider = as_provider(injected, time.monotonic)
+        provider = WallClockProvider(as_provider(injected, time.monotonic))
         return SignalSources(provider, file.current, file, authenticator, lambda: None)
     worker = settings.fleet_worker_service or ""
     gauges = QueueGauges(store, worker, shipped_signals(worker)) if worker else None

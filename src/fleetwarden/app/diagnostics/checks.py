@@ -13,6 +13,7 @@ from typing import Literal, Protocol, TypeAlias, TypeVar
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.rotation import OLD
 from fleetwarden.app.diagnostics.alerts import unmatched_alerts
+from fleetwarden.app.monitoring.clock_steps import step_warning
 from fleetwarden.controllers.cluster.shards import ShardMember
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.runtime.scheduler import TickState
@@ -26,6 +27,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.names import short
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
 from fleetwarden.ports.system import Clock
+from fleetwarden.store.timekeeper import Timekeeper, timekeeper_of
 
 __all__ = [
     "Diagnosis",
@@ -85,13 +87,10 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
     """Run the checks that need only the store."""
     try:
         health = store.health()
-        found = store.read(lambda tx: _in_store(tx, clock))
+        found = store.read(lambda tx: _in_store(tx, clock, timekeeper_of(store, clock)))
     except FleetError as error:
         return [store_unreachable(error)]
-    if health.detail:
-        found.insert(0, Finding(check="store", level="warning", told=health.detail, hint="correct the clock"))
-    else:
-        found.insert(0, Finding(check="store", level="ok", told=f"{health.dialect} answers"))
+    found.insert(0, Finding(check="store", level="ok", told=f"{health.dialect} answers"))
     if (wal_bytes := health.wal_bytes or 0) > WAL_WARNING_BYTES:
         message = f"the write-ahead log has grown to {wal_bytes >> 20} MiB"
         hint = "end any long read of the database, such as an open sqlite3 shell; the plane then truncates the log"
@@ -99,9 +98,10 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
     return found
 
 
-def _in_store(tx: Tx, clock: Clock) -> list[Finding]:
+def _in_store(tx: Tx, clock: Clock, time: Timekeeper) -> list[Finding]:
     now = tx.now()
-    of_plane = [*_skew(now, clock.now()), *_freezes(tx), *_queue(tx, now), *_unknown(tx), *_tokens(tx, now)]
+    of_plane = [*_skew(time.to_wall(now), clock.now()), *_steps(time)]
+    of_plane += [*_freezes(tx), *_queue(tx, now), *_unknown(tx), *_tokens(tx, now)]
     return [*_incidents(tx), *failed_releases(tx), *_alerts(tx), *of_plane]
 
 
@@ -170,6 +170,11 @@ def _skew(theirs: Micros, ours: Micros) -> list[Finding]:
             hint="policy uses the store's clock: synchronise both with the same time server",
         )
     ]
+
+
+def _steps(time: Timekeeper) -> list[Finding]:
+    message, hint = step_warning(time), "nothing to do if the clock is right now; otherwise correct it"
+    return [Finding(check="clock", level="warning", told=message, hint=hint)] if message else []
 
 
 def _freezes(tx: Tx) -> list[Finding]:

@@ -21,6 +21,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.events.model import FleetEvent, StoredEvent
 from fleetwarden.domain.events.parser import EventsDocument, EventSource
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
+from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.system import Clock
 
@@ -103,7 +104,8 @@ class EventOperations:
         return self._document().sources.get(name.lower()) if name else None
 
     def _check(self, source: EventSource, delivery: Delivery) -> None:
-        problem = signature_problem(source, self._folder, delivery.headers, delivery.body, self._clock.now())
+        now = to_wall(self._clock.now())
+        problem = signature_problem(source, self._folder, delivery.headers, delivery.body, now)
         if problem is not None:
             self.admission.refused[Unauthenticated.code] += 1
             raise Unauthenticated(

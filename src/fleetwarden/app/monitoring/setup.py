@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING
 
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.monitoring.alert_rules import DiskRule, PassRule, StoreRule
+from fleetwarden.app.monitoring.clock_steps import StepNotifier, step_warning
 from fleetwarden.app.monitoring.direct_alert import DirectAlert
 from fleetwarden.app.monitoring.heartbeat import send_heartbeat
 from fleetwarden.app.monitoring.store_probe import StoreProbe
 from fleetwarden.app.notifications.setup import Notifications
 from fleetwarden.controllers.runtime.scheduler import Subscription
+from fleetwarden.store.timekeeper import timekeeper_of
 
 if TYPE_CHECKING:
     from fleetwarden.app.monitoring.traces import ActionTraces
@@ -32,6 +34,8 @@ class SelfMonitoring(Component):
             parts.clock, parts.passes, self._probe, alert(name="passes", severity="critical"), host
         )
         self._disk_rule = DiskRule(parts.clock, folder, alert(name="disk", severity="warning"), host)
+        self._time = timekeeper_of(parts.store, parts.clock)
+        self._step_notifier = StepNotifier(parts.store, self._time)
         self._parts = parts
         self._traces: ActionTraces | None = None
         if endpoint := parts.settings.fleet_otel_endpoint:
@@ -50,7 +54,7 @@ class SelfMonitoring(Component):
         return self._pass_rule.failure
 
     def warnings(self) -> Sequence[str]:
-        return [warning] if (warning := self._disk_rule.warning) else []
+        return list(filter(None, (self._disk_rule.warning, step_warning(self._time))))
 
     def subscriptions(self) -> Sequence[Subscription]:
         return list(self._subscriptions())
@@ -58,7 +62,7 @@ class SelfMonitoring(Component):
     def _subscriptions(self) -> Iterator[Subscription]:
         settings, traces = self._parts.settings, self._traces
         check = partial(Subscription, interval_s=CHECK_INTERVAL_S, leased=False, vital=False)
-        yield check(name="store_probe", run=lambda _: self._probe.run())
+        yield check(name="store_probe", run=lambda _: self._check_store())
         yield check(name="store_alert", run=lambda _: self._store_rule.run() + self._pass_rule.run())
         yield check(name="disk_alert", run=lambda _: self._disk_rule.run())
         if secret := settings.fleet_heartbeat_url:
@@ -72,6 +76,11 @@ class SelfMonitoring(Component):
             )
         if traces is not None:
             yield Subscription(name="traces", interval_s=1.0, run=lambda _: traces.run(), vital=False)
+
+    def _check_store(self) -> bool:
+        if writable := self._probe.run():
+            self._step_notifier.run()
+        return writable
 
     def close(self, *, wait: bool) -> None:
         if self._traces is not None and wait:

@@ -187,7 +187,8 @@ class Storage:
         """The budget uses that the backup lacks, if the replaced store can still be read."""
         if replaced is not None and replaced.is_file():
             with contextlib.suppress(FleetError):
-                return ReadOnlyStore(replaced, self._clock).read(lambda tx: epochs.spent_since(tx, manifest.at))
+                store = ReadOnlyStore(replaced, self._clock)
+                return store.read(lambda tx: epochs.spent_since(tx, store.time.from_wall(manifest.at)))
         return ()
 
     def _restore_postgresql(self, file: Path, manifest: Manifest, *, replace: bool) -> Path | None:

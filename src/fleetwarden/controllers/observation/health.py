@@ -17,6 +17,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import DependencyHealth, FleetHealthEvidence, HealthStatus, assess, in_scope, trouble
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.policy.document import SHIPPED
+from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Store
 
@@ -196,7 +197,7 @@ class DependencyHealthMonitor:
         except Exception as error:  # third-party code: fail closed
             log.exception("injected health failed")
             return assess([self._silent(now, type(error).__name__, str(error))], now)
-        age = now - injected.generated_at
+        age = now - from_wall(injected.generated_at)
         if age > self._max_age:
             return assess([self._silent(now, "stale", f"the injected envelope is {age / SECOND:.0f} s old")], now)
         return injected

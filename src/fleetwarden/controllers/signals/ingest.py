@@ -10,6 +10,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.contract.parser import DEFAULT as DEFAULT_TENANT
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.domain.fleet import Fleet
@@ -17,6 +19,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.attestation import Rejection, SentSample, judge, source_label
 from fleetwarden.domain.signals.model import Definition
 from fleetwarden.domain.signals.parser import PUSHED, SignalsDocument
+from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -83,7 +86,7 @@ class SignalIntake:
             if found:
                 return found
             for sample in samples:
-                tx.pushed.put(sample)
+                tx.pushed.put(_in_store_time(sample))
                 if sample.sequence is not None:
                     tx.pushed.advance(sample.source, sample.sequence)
             tx.after_commit(self._taken)
@@ -113,7 +116,7 @@ class SignalIntake:
         fitting = set(fresh[: max(0, sources_max - tx.pushed.sources())] if fresh else ())
         found: list[Rejected] = []
         for index, sample in enumerate(samples):
-            problem = judge(sample, now, fleet.services.keys()) or _scope(sample, fleet)
+            problem = judge(_in_store_time(sample), now, fleet.services.keys()) or _scope(sample, fleet)
             if problem is None and (sample.kind, sample.unit, sample.aggregation) not in kinds:
                 problem = Rejection.UNDEFINED, _undeclared(sample, document.definitions)
             if problem is None:
@@ -127,6 +130,13 @@ class SignalIntake:
         if problem is None:
             return None
         return Rejection.UNATTESTED if sample.attestation is None else Rejection.ATTESTATION, problem
+
+
+def _in_store_time(sample: SentSample) -> SentSample:
+    sampled_at, event_at = (at and from_wall(at) for at in (sample.sampled_at, sample.event_at))
+    if (sampled_at, event_at) == (sample.sampled_at, sample.event_at):
+        return sample
+    return replace(sample, sampled_at=sampled_at, event_at=event_at)
 
 
 def _undeclared(sample: SentSample, definitions: Mapping[str, Definition]) -> str:

@@ -14,6 +14,7 @@ import msgspec
 
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, show_id
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.wall_time import from_wall
 
 __all__ = [
     "FORMAT_LABEL",
@@ -144,7 +145,7 @@ class StoredEvent(Record):
         """Return the time of the last entry in the remediation log, or else when the event was stored."""
         if not self.remediation_log:
             return self.at
-        return round(datetime.fromisoformat(str(self.remediation_log[-1]["at"])).timestamp() * SECOND)
+        return from_wall(round(datetime.fromisoformat(str(self.remediation_log[-1]["at"])).timestamp() * SECOND))
 
     @property
     def open(self) -> bool:

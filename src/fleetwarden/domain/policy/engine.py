@@ -42,6 +42,7 @@ from fleetwarden.domain.policy.parser import read_override, read_policy
 from fleetwarden.domain.policy.rules import STRICTNESS, Defaults, Rule
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
+from fleetwarden.domain.wall_time import to_wall
 
 __all__ = [
     "DEFAULTS",
@@ -562,4 +563,4 @@ def _ruling(
 
 
 def _at(at: Micros | None) -> str:
-    return "never" if at is None else moment(at).strftime("%Y-%m-%d %H:%M:%S UTC")
+    return "never" if at is None else moment(to_wall(at)).strftime("%Y-%m-%d %H:%M:%S UTC")

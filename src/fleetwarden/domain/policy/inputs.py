@@ -14,6 +14,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, instant
 from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
+from fleetwarden.domain.wall_time import from_wall
 
 __all__ = ["REQUEST_KEYS", "STAND_INS", "Rows", "micros_of", "override_of", "request_of", "request_problem"]
 
@@ -121,4 +122,4 @@ def override_of(stored: Mapping[str, JsonValue]) -> Rule | None:
 def micros_of(when: datetime | str) -> Micros:
     """A time as microseconds; without a zone it is UTC.  Raises ValueError, AttributeError, TypeError."""
     moment = datetime.fromisoformat(when) if isinstance(when, str) else when
-    return instant(moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC))
+    return from_wall(instant(moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)))

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.updates.model import UpdateState
+from fleetwarden.domain.wall_time import to_wall
 
 __all__ = [
     "DAY",
@@ -152,7 +153,8 @@ def is_report_due(agenda: Agenda, now: Micros, *, report_at: str, zone: tzinfo, 
         return False
     oldest = min(line.at for line in agenda.lines)
     if report_at:
-        return now >= _next_time(report_at, zone, after=oldest)
+        wall = to_wall(now)
+        return wall >= _next_time(report_at, zone, after=wall - (now - oldest))
     news = [line.at for line in agenda.lines if line.topic is not Topic.ROUTINE]
     if not news:
         return now - oldest >= DAY
@@ -164,12 +166,12 @@ def is_report_due(agenda: Agenda, now: Micros, *, report_at: str, zone: tzinfo, 
 
 def local_time(at: Micros, zone: tzinfo) -> datetime:
     """Return the time in this zone, in whole seconds."""
-    return datetime.fromtimestamp(at // SECOND, UTC).astimezone(zone)
+    return datetime.fromtimestamp(to_wall(at) // SECOND, UTC).astimezone(zone)
 
 
 def _next_time(time_of_day: str, zone: tzinfo, *, after: Micros) -> Micros:
-    """Return the first moment later than `after` at which the zone's clocks show this time."""
-    today = local_time(after, zone).date()
+    """Return the first wall time later than `after` at which the zone's clocks show this time."""
+    today = datetime.fromtimestamp(after // SECOND, zone).date()
     days = (today, today + timedelta(days=1))
     moments = (int(datetime.combine(day, time.fromisoformat(time_of_day), zone).timestamp()) * SECOND for day in days)
     return next(moment for moment in moments if moment > after)

@@ -13,7 +13,7 @@ from functools import lru_cache
 
 import msgspec
 
-from fleetwarden.domain.identifiers import JsonValue, Micros, canonical_json, name_problem, rfc3339
+from fleetwarden.domain.identifiers import JsonValue, Micros, canonical_json, name_problem, wall_rfc3339
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, SignalKind
 from fleetwarden.domain.signals.validation import age_problem, value_problem
@@ -93,7 +93,7 @@ def signed_bytes(sample: SentSample) -> bytes:
     plain: dict[str, JsonValue] = msgspec.to_builtins(sample)
     del plain["attestation"]
     for name in ("sampled_at", "event_at"):
-        plain[name] = rfc3339(plain[name])
+        plain[name] = None if plain[name] is None else wall_rfc3339(plain[name])
     for name in ("value", "confidence", "freshness_s"):
         plain[name] = float(plain[name])  # one form, whether it was written 12 or 12.0
     return canonical_json(plain)

@@ -16,6 +16,7 @@ from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, instant, moment
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted
+from fleetwarden.domain.wall_time import to_wall
 
 __all__ = ["DAYS", "MAX_EXCEPTIONS", "MINUTES_A_DAY", "MaintenanceWindow", "read_window"]
 
@@ -54,7 +55,10 @@ class MaintenanceWindow:
         return len(self.days) == len(DAYS) and not self.except_dates
 
     def is_open(self, now: Micros) -> bool:
-        """Whether the automatic tiers may act at `now`."""
+        """Whether the automatic tiers may act at the store time `now`."""
+        return self._contains(to_wall(now))
+
+    def _contains(self, now: Micros) -> bool:
         if self.zone is UTC and self.every_day:
             minute = now // _MINUTE_US % MINUTES_A_DAY
             if self.start_minute < self.end_minute:
@@ -74,14 +78,18 @@ class MaintenanceWindow:
 
         Costs about 10 us per day scanned: seven days, unless exceptions lie ahead.
         """
-        if self.is_open(now):
+        wall = to_wall(now)
+        return now + self._next_opening(wall) - wall
+
+    def _next_opening(self, now: Micros) -> Micros:
+        if self._contains(now):
             return now
         last = max(self.except_dates, default=date.min)
         # it must open within four weeks of the last exception
         days_ahead = max(0, (last - moment(now).date()).days) + 28
         for day in range(days_ahead):
             begin = now + day * DAY_US
-            openings = [at for at in self._candidates(begin, begin + DAY_US) if self.is_open(at)]
+            openings = [at for at in self._candidates(begin, begin + DAY_US) if self._contains(at)]
             if openings:
                 return min(openings)
         raise AssertionError(f"the window {self.words()} never opens")

@@ -16,13 +16,13 @@ import psycopg
 import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, Misconfigured, StoreUnavailable
-from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.store import migrate, schema
 from fleetwarden.store.backup import rows
 from fleetwarden.store.backup.rows import Columns, TableSum
 from fleetwarden.store.postgresql.session import begin, connect, place, translated
 from fleetwarden.store.repositories.runtime.epochs import ARRIVING
 from fleetwarden.store.sql.statements import SQLITE, Row
+from fleetwarden.store.timekeeper import STEPS, offset_in
 
 __all__ = ["arrived", "exporter", "highest_numbers", "is_arriving", "load", "revision_of", "sums"]
 
@@ -30,7 +30,6 @@ _UNHURRIED = b"SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_se
 _SNAPSHOT = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
 _NOW = b"SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
 _BATCH = 1000
-AHEAD_MAX = 5 * SECOND
 
 
 @contextmanager
@@ -97,7 +96,7 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
     """Import a store file that has the current schema, and return the resulting checksums.
 
     `replace` deletes existing content. A non-empty `arriving` is stored as the incomplete-copy marker; the next attempt
-    replaces such a copy. Raises Conflict (not empty, active plane), Misconfigured (the database clock is behind) or
+    replaces such a copy. Raises Conflict (not empty, active plane) or
     StoreUnavailable.
     """
     migrate.ensure_postgresql(lambda: connect(url), place(url))
@@ -105,7 +104,6 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
         tables = _in_order(source)
         _lock(target, url)
         _refuse_unless_free(target, url, tables, replace=replace)
-        _refuse_if_ahead(source, target, url)
         everything = ", ".join(f'"{table.table}"' for table in tables)
         target.execute(f"TRUNCATE {everything}".encode())
         for table in tables:
@@ -139,8 +137,9 @@ def _lock(target: psycopg.Connection[Row], url: str) -> None:
 
 
 def _refuse_unless_free(target: psycopg.Connection[Row], url: str, tables: list[Columns], *, replace: bool) -> None:
+    [(steps,)] = target.execute(b"SELECT max(value) FROM facts WHERE name = %s", [STEPS]).fetchall()
     holders = target.execute(
-        b"SELECT holder FROM leases WHERE holder <> '' AND expires_at > (" + _NOW + b")"
+        b"SELECT holder FROM leases WHERE holder <> '' AND expires_at + %s > (" + _NOW + b")", [offset_in(steps)]
     ).fetchall()
     if holders:
         raise Conflict(
@@ -153,18 +152,6 @@ def _refuse_unless_free(target: psycopg.Connection[Row], url: str, tables: list[
     for table in tables:
         if target.execute(f'SELECT 1 FROM "{table.table}" LIMIT 1'.encode()).fetchone():  # noqa: S608 -- ours
             raise Conflict(f"{place(url)} is not empty: {table.table} has rows", code="not_empty")
-
-
-def _refuse_if_ahead(source: sqlite3.Connection, target: psycopg.Connection[Row], url: str) -> None:
-    [(newest,)] = source.execute(
-        "SELECT coalesce(max(at), 0) FROM (SELECT at FROM decisions UNION ALL SELECT at FROM journal)"
-    )
-    [(now,)] = target.execute(_NOW).fetchall()
-    if newest > now + AHEAD_MAX:
-        raise Misconfigured(
-            f"the clock of {place(url)} says {rfc3339(now)}, but the store's newest row is of {rfc3339(newest)}",
-            hint="rules read the database's clock: set it right first",
-        )
 
 
 def _load_table(source: sqlite3.Connection, target: psycopg.Connection[Row], table: Columns) -> None:

@@ -27,6 +27,7 @@ from fleetwarden.store.postgresql.session import (
     place,
     translated,
 )
+from fleetwarden.store.postgresql.timekeeper import ServerTime
 from fleetwarden.store.sql import feed
 from fleetwarden.store.sql.commit_hooks import SlowTransactions, release_all
 from fleetwarden.store.sql.pool import Pool
@@ -62,6 +63,7 @@ class PostgresqlStore:
     def __init__(self, url: Address, clock: Clock) -> None:
         self._clock = clock
         self._where = place(url)
+        self.time = ServerTime(clock, lambda: connect(url))
         self._nesting = Nesting()
         self._slow = SlowTransactions()
         self._begin_write = _BEGIN
@@ -70,6 +72,7 @@ class PostgresqlStore:
             migrate.ensure_postgresql(lambda: connect(url), self._where)
             with connect(url) as connection:
                 connection.execute(feed.REBASE.encode())
+                self.time.load(connection)
         except psycopg.Error as error:
             raise translated(error, self._where) from error
         self._pool: Pool[psycopg.Connection[Row]] = Pool(
@@ -97,13 +100,14 @@ class PostgresqlStore:
                 raise
             else:
                 release_all(name, session.releases)
+                self._save_time()
                 return value
         raise AssertionError("the loop ends by return or raise")
 
     def read(self, fn: Callable[[Tx], T]) -> T:
         self._nesting.refuse()
         connection = self._begin(_BEGIN_READ)
-        session = PostgresqlSession(connection, self._where, writable=False)
+        session = PostgresqlSession(connection, self.time, self._where, writable=False)
         try:
             with self._nesting.inside():
                 value = fn(Transaction(session))
@@ -127,6 +131,11 @@ class PostgresqlStore:
         """Close idle connections now, and busy ones when their transactions end."""
         self._pool.close()
 
+    def _save_time(self) -> None:
+        if self.time.unsaved():
+            with suppress(psycopg.Error, FleetError):  # the next commit tries again
+                self.time.synchronise()
+
     def _end_stalled(self) -> None:
         if self._stall_limit_s is not None:
             with suppress(psycopg.Error, FleetError):  # the next timeout tries again
@@ -139,7 +148,7 @@ class PostgresqlStore:
     def _once(self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
         connection = self._begin(self._begin_write)
         began = self._clock.monotonic()
-        session = PostgresqlSession(connection, self._where, writable=True)
+        session = PostgresqlSession(connection, self.time, self._where, writable=True)
         try:
             with self._nesting.inside():
                 value = fn(Transaction(session))

@@ -1,6 +1,6 @@
 """PostgreSQL connections, sessions and error translation.
 
-Transactions use READ COMMITTED and explicitly lock what they rely on. Time is the server's clock, read once. Statement,
+Transactions use READ COMMITTED and explicitly lock what they rely on. Time is read once, from the server. Statement,
 lock, idle-transaction and network timeouts bound every wait. Behind a connection pooler, consecutive transactions may
 run in different server sessions, so none keeps settings or prepared statements.
 """
@@ -15,6 +15,7 @@ from psycopg import conninfo
 
 from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFound, Refused, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.store.postgresql.timekeeper import ServerTime
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement
 
@@ -36,7 +37,6 @@ _ADMISSION_LOCK = 0x666C_6565  # the class of our advisory locks; the second num
 _LOCK_EXCLUSIVE = b"SELECT pg_advisory_xact_lock(%s, hashtext(current_schema()))"
 _LOCK_SHARED = b"SELECT pg_advisory_xact_lock_shared(%s, hashtext(current_schema()))"
 _LOCK_TIMEOUT = b"SELECT set_config('lock_timeout', %s, true)"
-_NOW = b"SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
 
 _NUMBERS = b"""
     SELECT nextval(it.counter) FROM (SELECT pg_get_serial_sequence(%(table)s, 'seq')::regclass AS counter OFFSET 0) it,
@@ -141,9 +141,10 @@ def translated(error: psycopg.Error, where: str) -> FleetError:
 class PostgresqlSession(Session):
     """One transaction on one connection."""
 
-    def __init__(self, connection: psycopg.Connection[Row], where: str, *, writable: bool) -> None:
+    def __init__(self, connection: psycopg.Connection[Row], time: ServerTime, where: str, *, writable: bool) -> None:
         super().__init__(writable=writable)
         self._connection = connection
+        self._time = time
         self._where = where
 
     def limit_lock_waits(self, timeout_s: float) -> None:
@@ -178,8 +179,11 @@ class PostgresqlSession(Session):
             raise self.fault from error
 
     def _read_now(self) -> Micros:
-        [(now,)] = self._ask(_NOW)
-        return int(now)
+        try:
+            return self._time.read(self._connection)
+        except psycopg.Error as error:
+            self.fault = translated(error, self._where)
+            raise self.fault from error
 
     def _lock_admission(self, exclusive: bool) -> None:
         self._ask(_LOCK_EXCLUSIVE if exclusive else _LOCK_SHARED, [_ADMISSION_LOCK])

@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import TypeVar, cast
 
 from fleetwarden.domain.errors import FleetError, Misconfigured, StoreUnavailable
-from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store import migrate
@@ -29,7 +28,6 @@ from fleetwarden.store.sql.pool import Pool
 from fleetwarden.store.sqlite.commit_queue import CommitQueue, Job
 from fleetwarden.store.sqlite.lock import Ownership
 from fleetwarden.store.sqlite.session import (
-    LedgerTime,
     SqliteSession,
     connect,
     connect_reader,
@@ -37,6 +35,7 @@ from fleetwarden.store.sqlite.session import (
     is_io_error,
     translated,
 )
+from fleetwarden.store.sqlite.timekeeper import LocalTime
 from fleetwarden.store.transaction import Nesting, Transaction
 
 __all__ = ["SqliteStore", "outdated_sqlite"]
@@ -47,7 +46,6 @@ READER_WAIT_S = 10.0
 WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
 CHECKPOINT_RETRY_S = 2.0
 SHRINK_S = 60.0
-CLOCK_BEHIND_US = SECOND
 _RESTART = "restart the plane to read the file's actual state"
 
 
@@ -73,6 +71,7 @@ class SqliteStore:
             raise error
         self._path = path.resolve()
         self._clock = clock
+        self.time = LocalTime(clock)
         self._nesting = Nesting()
         self._slow = SlowTransactions()
         self.on_commit: Callable[[str], None] = lambda _: None  # called with the name of each committed transaction
@@ -101,11 +100,9 @@ class SqliteStore:
     def _ready(self) -> None:
         try:
             migrate.ensure_sqlite(self._connection, str(self._path))
-            [(newest,)] = self._connection.execute(_NEWEST).fetchall()
+            self._persisted = self.time.load(self._connection)
         except sqlite3.Error as error:
             raise translated(error, str(self._path)) from error
-        self._persisted = int(newest)
-        self._time = LedgerTime(self._clock, self._persisted)
 
     def announce(self, url: str, config: str = "") -> None:
         """Record this plane's URL and configuration folder in the lock file."""
@@ -125,7 +122,7 @@ class SqliteStore:
         self._nesting.refuse()
         self._refuse_if_broken()
         connection = self._readers.take()
-        session = SqliteSession(connection, self._time, str(self._path), writable=False)
+        session = SqliteSession(connection, self.time, str(self._path), writable=False)
         reusable = False
         try:
             with self._nesting.inside():
@@ -146,14 +143,9 @@ class SqliteStore:
             self.read(lambda tx: tx.facts.get(NEWEST_TIME))
         except FleetError as error:
             return StoreHealth(dialect="sqlite", reachable=False, detail=str(error), slow_transactions=self._slow.count)
-        behind = self._time.behind()
-        detail = ""
-        if behind > CLOCK_BEHIND_US:
-            detail = f"the clock is {behind // SECOND} s behind the newest time in the ledger, which is used instead"
         return StoreHealth(
             dialect="sqlite",
             reachable=True,
-            detail=detail,
             wal_bytes=self._wal_bytes(),
             slow_transactions=self._slow.count,
         )
@@ -211,7 +203,7 @@ class SqliteStore:
         return newest
 
     def _run_job(self, job: Job) -> SqliteSession:
-        session = SqliteSession(self._connection, self._time, str(self._path), writable=True)
+        session = SqliteSession(self._connection, self.time, str(self._path), writable=True)
         try:
             with self._nesting.inside():
                 job.value = job.fn(Transaction(session))
@@ -224,8 +216,11 @@ class SqliteStore:
         return session
 
     def _commit(self, newest: int) -> None:
+        facts = self.time.unsaved()
         if newest > self._persisted:
-            body = {"name": NEWEST_TIME, "value": document("newest time", newest), "at": newest}
+            facts[NEWEST_TIME] = document("newest time", newest)
+        for name, value in facts.items():
+            body = {"name": name, "value": value, "at": max(self._persisted, newest)}
             self._execute(self._connection, PUT_FACT.sqlite.text, PUT_FACT.sqlite.values(body))
         try:
             self._connection.execute("COMMIT")
@@ -234,6 +229,7 @@ class SqliteStore:
                 self._broken = f"a commit to {self._path} failed ({error}), so its content is unknown"
             raise translated(error, str(self._path)) from error
         self._persisted = max(self._persisted, newest)
+        self.time.saved(facts)
 
     def _lose(self, jobs: Sequence[Job], error: FleetError) -> None:
         """Fail every job in the group and roll back, or mark the store broken if that is impossible."""
@@ -300,12 +296,3 @@ class _GroupLost(Exception):
     def __init__(self, error: FleetError) -> None:
         super().__init__(str(error))
         self.error = error
-
-
-# The stored fact is normally enough. The last ledger rows are a fallback in case a copy lost it.
-_NEWEST = f"""
-    SELECT max(
-      coalesce((SELECT CAST(value AS INTEGER) FROM facts WHERE name = '{NEWEST_TIME}'), 0),
-      coalesce((SELECT at FROM decisions ORDER BY seq DESC LIMIT 1), 0),
-      coalesce((SELECT at FROM journal ORDER BY seq DESC LIMIT 1), 0))
-"""  # noqa: S608 -- a constant of ours

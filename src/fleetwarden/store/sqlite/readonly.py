@@ -13,7 +13,8 @@ from typing import TypeVar
 
 from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.sqlite.session import LedgerTime, SqliteSession, connect_reader, translated
+from fleetwarden.store.sqlite.session import SqliteSession, connect_reader, translated
+from fleetwarden.store.sqlite.timekeeper import LocalTime
 from fleetwarden.store.transaction import Transaction
 
 __all__ = ["ReadOnlyStore"]
@@ -27,14 +28,17 @@ class ReadOnlyStore:
     def __init__(self, database: Path, clock: Clock) -> None:
         self._database = database
         self._clock = clock
+        self.time = LocalTime(clock)
 
     def read(self, fn: Callable[[Tx], T]) -> T:
         """Run `fn` in a read transaction using the local clock. Raises StoreUnavailable."""
         where = str(self._database)
         with closing(connect_reader(self._database)) as connection:
-            session = SqliteSession(connection, LedgerTime(self._clock, 0), where, writable=False)
+            self.time = LocalTime(self._clock)  # the owner may have recorded a step since the last read
+            session = SqliteSession(connection, self.time, where, writable=False)
             try:
                 connection.execute("BEGIN")
+                self.time.load(connection)
             except sqlite3.Error as error:
                 raise translated(error, where) from error
             try:

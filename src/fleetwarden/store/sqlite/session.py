@@ -1,4 +1,4 @@
-"""SQLite connections, sessions and store time.
+"""SQLite connections and sessions.
 
 Every statement goes through a session, which detects when SQLite has aborted the transaction (disk full, I/O error, out
 of memory). Further statements would autocommit, so the session refuses them.
@@ -9,19 +9,18 @@ from __future__ import annotations
 import json
 import os
 import sqlite3
-import threading
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFound, Refused, StoreUnavailable
-from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.ports.system import Clock
+from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Row, Statement
+from fleetwarden.store.sqlite.timekeeper import LocalTime
 
-__all__ = ["LedgerTime", "SqliteSession", "connect", "connect_reader", "empty_log", "is_io_error", "translated"]
+__all__ = ["SqliteSession", "connect", "connect_reader", "empty_log", "is_io_error", "translated"]
 
 _BUSY_TIMEOUT_S = 5.0  # only an external program, such as the sqlite3 shell, can block us
 _STATEMENTS_CACHED = 512
@@ -30,33 +29,6 @@ _NEWEST_NUMBER = (
     "coalesce((SELECT seq FROM sqlite_sequence WHERE name = '{table}'), 0), "
     "coalesce((SELECT floor FROM number_floors WHERE name = '{table}'), 0))"
 )
-
-
-class LedgerTime:
-    """Strictly increasing store time for SQLite, based on the local clock.
-
-    No two transactions share a timestamp, so observations and commits are totally ordered. After the clock steps back,
-    time advances at half speed until the clock catches up. The step thus neither frees a budget nor stalls leases,
-    horizons and expiries.
-    """
-
-    def __init__(self, clock: Clock, newest: Micros) -> None:
-        self._clock = clock
-        self._newest = newest
-        self._measured = clock.monotonic()
-        self._mutex = threading.Lock()
-
-    def read(self) -> Micros:
-        wall_time, measured = self._clock.now(), self._clock.monotonic()
-        with self._mutex:
-            flowed = int(max(0.0, measured - self._measured) * SECOND) // 2
-            self._newest = max(wall_time, self._newest + flowed, self._newest + 1)
-            self._measured = max(self._measured, measured)
-            return self._newest
-
-    def behind(self) -> Micros:
-        """How far the clock is behind what the ledger knows; 0 if it is not."""
-        return max(0, self._newest - self._clock.now())
 
 
 def connect(path: Path, *, synchronous: str) -> sqlite3.Connection:
@@ -144,7 +116,7 @@ def translated(error: Exception, where: str) -> FleetError:
 class SqliteSession(Session):
     """One transaction, or one savepoint of a group, on one connection."""
 
-    def __init__(self, connection: sqlite3.Connection, time: LedgerTime, where: str, *, writable: bool) -> None:
+    def __init__(self, connection: sqlite3.Connection, time: LocalTime, where: str, *, writable: bool) -> None:
         super().__init__(writable=writable)
         self._connection = connection
         self._time = time

@@ -18,6 +18,7 @@ from fleetwarden.app.autoscaling.signals import SAMPLES_MAX
 from fleetwarden.app.listing import LIMIT_MAX
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import Micros, instant
+from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.stores import Page
 from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import NAME_PATTERN, TEXT_PATTERN, problem_of_text
@@ -125,7 +126,7 @@ def _time(value: str) -> Micros:
     if not TIME.fullmatch(value):
         raise _bad("since", "is not a valid time", hint)
     try:
-        return instant(datetime.fromisoformat(value.upper()))
+        return from_wall(instant(datetime.fromisoformat(value.upper())))
     except (ValueError, OverflowError) as error:
         raise _bad("since", "is not a valid time", hint) from error
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from msgspec import Raw
 
+from tests.histories.guarantees.simulated import engine
 from tests.histories.guarantees.simulated.engine import (
     Engine,
     Health,
@@ -548,6 +549,7 @@ class Compose(Engine):
             file.size = 500
         elif application.stray_data in ("seeded", "restored"):
             file.mtime = 0
+        file.mtime = file.mtime and engine.by_host_clock(file.mtime)
         return file
 
     def _file(self, application):

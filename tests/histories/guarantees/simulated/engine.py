@@ -20,8 +20,13 @@ def sha(*parts):
     return hashlib.sha256(repr(parts).encode()).hexdigest()
 
 
+def by_host_clock(at):
+    """The world replaces this by its own clock."""
+    return at
+
+
 def timestamp(at):
-    return datetime.fromtimestamp(at, UTC).isoformat() if at else "0001-01-01T00:00:00Z"
+    return datetime.fromtimestamp(by_host_clock(at), UTC).isoformat() if at else "0001-01-01T00:00:00Z"
 
 
 def refusal(status, text):

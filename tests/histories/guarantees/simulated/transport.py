@@ -16,6 +16,7 @@ from fleetwarden.adapters.substrates.docker.observation.events import EventWatch
 from fleetwarden.adapters.substrates.docker.workloads import folder_listing
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.history import ProbeResult
+from tests.histories.guarantees.simulated import engine as simulated
 from tests.histories.guarantees.simulated.engine import refusal
 
 REPLAYED_S = 200  # the engine keeps 256 events, and each probe makes three
@@ -90,7 +91,9 @@ class Stream(EventWatcher):
             self._attempted.set()
         while self.position is not None and self.position < len(engine.events):
             self.position += 1
-            self._handle(engine.events[self.position - 1])
+            event = engine.events[self.position - 1]
+            error_s = round(simulated.by_host_clock(at := event["timeNano"] / 1e9) - at)
+            self._handle(event | {"timeNano": event["timeNano"] + error_s * 10**9})
 
 
 class Rejection:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import html
 import io
+import json
 import os
 import re
 import shutil
@@ -38,9 +39,11 @@ from fleetwarden.web.application import create_app
 from tests.histories.guarantees import configuration, phone
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.oracle import Finding
+from tests.histories.guarantees.simulated import engine
 from tests.histories.guarantees.simulated.application import applications
 from tests.histories.guarantees.simulated.compose import Compose
 from tests.histories.guarantees.simulated.engine import Registry, reference_of
+from tests.histories.guarantees.simulated.host_clock import HostClock
 from tests.histories.guarantees.simulated.processes import Processes
 from tests.histories.guarantees.simulated.snapshots import writes_in
 from tests.histories.guarantees.simulated.swarm import Swarm
@@ -78,6 +81,7 @@ class SimulatedWorld(ExitStack):
     def __init__(self, story):
         super().__init__()
         self.story, self.clock, self.ids, self.signals = story, CoarseClock(), FakeIds(), FakeSignals()
+        self.host_clock = HostClock(self.clock, story)
         self.phone_options = {"quiet": True}
         self.phone = []  # the messages to a quiet target, with their times
         self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
@@ -115,6 +119,7 @@ class SimulatedWorld(ExitStack):
         return Swarm(self.now, found, self.registry)
 
     def _patches(self):
+        yield patch.object(engine, "by_host_clock", self.host_clock.shown)
         yield patch.object(discovery, "found", lambda _: [])
         yield patch.object(bootstrap, "trim_heap", lambda: None)
         yield patch.object(updates, "RegistryClient", lambda *_, **__: self.registry)
@@ -148,8 +153,8 @@ class SimulatedWorld(ExitStack):
         actuator = PROCESS if self.story.platform == PROCESS else "docker"
         given = configuration.settings(self.story) | {"FLEET_DATA_DIR": str(self.folder), "FLEET_ACTUATOR": actuator}
         given["FLEET_LEASE_TTL_S"] = "600"  # there is one plane, and renewals would take a tenth of the time
-        store = open_store(f"sqlite:///{self.folder}/fleet.db", self.clock, synchronous_off=True)
-        parts = {"store": store, "clock": self.clock, "ids": self.ids, "signals": self.signals}
+        store = open_store(f"sqlite:///{self.folder}/fleet.db", self.host_clock, synchronous_off=True)
+        parts = {"store": store, "clock": self.host_clock, "ids": self.ids, "signals": self.signals}
         self.plane, transact = bootstrap.Plane(load_settings(self.folder, given), **parts), store.transact
         store.transact = lambda *arguments, **more: transact(*arguments, **more) if self._writable else self._refuse()
         self._turns = []
@@ -344,7 +349,7 @@ class SimulatedWorld(ExitStack):
             f"/api/fleet{path}", headers={"Authorization": f"Bearer {os.environ['FLEET_TOKEN']}"}
         )
         assert response.status_code == 200, response.text
-        return response.json()
+        return json.loads(self.host_clock.in_true_time(response.text))
 
     def command(self, *words):
         with redirect_stdout(output := io.StringIO()), redirect_stderr(output):
@@ -360,7 +365,7 @@ def play(story):
     """The findings of a story, and its trace."""
     with SimulatedWorld(story) as world:
         history = History(story, world.start())
-        findings = [*history.play(), *phone.findings(world)]
+        findings = [*history.play(), *phone.findings(world), *world.host_clock.findings(world)]
         findings += [Finding("exception", "", each["exception"][-400:]) for each in world.logs if "exception" in each][
             :1
         ]

@@ -16,6 +16,7 @@ import msgspec
 from fleetwarden.adapters.substrates.kubernetes.spec import DEPLOYMENT, STATEFUL_SET
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
+from fleetwarden.domain.wall_time import from_wall
 
 FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
@@ -25,7 +26,7 @@ _PROGRESSING = ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated
 
 
 def micros(moment: datetime | None) -> Micros:
-    return 0 if moment is None else int(moment.timestamp() * SECOND)
+    return 0 if moment is None else from_wall(int(moment.timestamp() * SECOND))
 
 
 class Fields(msgspec.Struct, rename="camel", gc=False):

@@ -16,7 +16,7 @@ from fleetwarden.adapters.substrates.docker.actions.images import local_id, plat
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.configuration import definition, image_in
-from fleetwarden.adapters.substrates.docker.workloads.container import environment_of, micros
+from fleetwarden.adapters.substrates.docker.workloads.container import environment_of, wall_micros
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
 from fleetwarden.domain.image_versions import best_label, version_variable
@@ -36,7 +36,7 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoc
     """
     body = engine.find(f"/images/{image_id}/json") or {}
     unproven = not proves_pull(engine, body)
-    config, built_at = body.get("Config") or {}, micros(body["Created"]) if body.get("Created") else 0
+    config, built_at = body.get("Config") or {}, wall_micros(body["Created"]) if body.get("Created") else 0
     label, variable = version_label(config.get("Labels") or {}), version_variable(environment_of(config), version)
     return RunningImage(
         digests=registry_digests(body, version) or (image_id,) * unproven,

@@ -23,6 +23,7 @@ from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, 
 from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
+from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.system import Clock
 
 if TYPE_CHECKING:
@@ -169,7 +170,7 @@ class EventWatcher:
 
     def _record(self, event: Json, *, replayed: bool) -> None:
         action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]
-        at, history = event["timeNano"] // 1000, self._state.history(container_id)
+        at, history = from_wall(event["timeNano"] // 1000), self._state.history(container_id)
         if SWARM_SERVICE in attributes:  # Swarm replaces its own tasks
             return
         if action == "destroy":
@@ -189,7 +190,7 @@ class EventWatcher:
 
     def _signalled(self, container_id: str, event: Json) -> None:
         """Record a stop.  Any other signal, such as one that reloads or rotates logs, says nothing about an exit."""
-        at = event["timeNano"] // 1000
+        at = from_wall(event["timeNano"] // 1000)
         sent = event["Actor"]["Attributes"].get("signal")  # a stop event has none
         with suppress(EngineError):  # a signal that cannot be judged counts as a stop
             container = self._inventory.inspect(container_id)

@@ -14,6 +14,7 @@ from fleetwarden.adapters.substrates.docker.workloads.folder_listing import is_s
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import FolderReader, binds, propagates
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.wall_time import to_wall
 
 __all__ = ["Folder", "compare", "unmountable_source"]
 
@@ -63,7 +64,7 @@ def _is_successor(
     """A restored copy or the new build of a site has files under the mounted names, and no newly seeded data."""
     databases = [name for name in names if DATABASE_FILE.search(f"/{name}")]
     has_database = databases or any(DATABASE_FILE.search(f"/{name}") for name in content)
-    is_new = all(each.mtime >= container.started_at // SECOND for each in content.values())
+    is_new = all(each.mtime >= to_wall(container.started_at) // SECOND for each in content.values())
     has_shrunk = all(each.isfile() and each.size * 2 < known.lasting.get(name, 1) for name, each in content.items())
     sample = (databases or sorted(names, key=len))[:_NAMES_MAX]  # long ones may have the hash of a build
     return (

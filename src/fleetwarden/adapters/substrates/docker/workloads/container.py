@@ -23,6 +23,7 @@ from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_error, redact_output, withheld
+from fleetwarden.domain.wall_time import from_wall
 
 __all__ = [
     "DATABASE_FILE",
@@ -38,6 +39,7 @@ __all__ = [
     "platform_in",
     "restarted_by_request",
     "start_period_s",
+    "wall_micros",
 ]
 
 STOP_TIMEOUT_S = 10  # the engine's default
@@ -450,6 +452,11 @@ def _exclusive(body: Mapping[str, Any]) -> str:
 
 
 def micros(timestamp: str) -> Micros:
+    """The store time of one of the engine's timestamps."""
+    return from_wall(wall_micros(timestamp))
+
+
+def wall_micros(timestamp: str) -> Micros:
     """The engine writes year 1 for "never", which becomes 0."""
     return max(0, round(datetime.fromisoformat(timestamp).timestamp() * SECOND))
 
