@@ -100,3 +100,16 @@ def test_a_fallback_is_a_minimum_while_the_signal_is_lost(site, pace, source_fai
     assert any("below its fallback for a lost signal" in reason for reason in reasons) == (count < without_signal)
     site.signals.signal_values = FakeSignals({("web", "q"): 1}).signal_values
     assert site.run(120) == 1
+
+
+def test_a_fallback_that_ignores_an_empty_result_waits_for_the_source_to_fail(site):
+    fallback = "{replicas: 6, after_s: 60, ignore_empty: true}"
+    site.declare(f", scaling: {{min: 0, max: 8, {ONE}, cooldown_s: 0, behavior: {{}}, fallback: {fallback}}}")
+    site.substrate.boot("web", 1)
+    site.signals.set("web", "q", 0)
+    site.restart()
+    assert site.run(400, step=10) == 0
+    site.signals.set_error("web", "q")
+    assert site.run(200, step=10) == 0
+    site.signals.fail("connection refused")
+    assert site.run(200, step=10) == 6

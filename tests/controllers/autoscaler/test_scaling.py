@@ -563,6 +563,10 @@ def test_no_sample_scales_twice(timed: Bench) -> None:
     assert (world.code(), world.count(), len(world.intents())) == ("no_news", 4, 1)
     world.load(15)
     world.round()
+    assert world.count() == 4  # the mean may still describe two replicas
+    timed.clock.advance(61)
+    world.load(15)
+    world.round()
     assert world.count() == 6
 
 

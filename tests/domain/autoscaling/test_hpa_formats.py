@@ -109,9 +109,20 @@ def test_keda_options_are_converted_or_named():
     ],
 )
 def test_a_fallback_is_converted_where_it_can_add_replicas(fallback, converted):
-    result = convert(keda(prometheus(), fallback=fallback))
+    result = convert(keda(prometheus(ignoreNullValues="false"), fallback=fallback))
     assert printed(result).raw.get("fallback") == converted
     assert ("fallback is not converted" in result.text()) is (converted is None)
+
+
+def test_a_fallback_ignores_an_empty_result_as_keda_does_by_default():
+    assert printed(convert(keda(prometheus(), fallback={"replicas": 6}))).fallback.ignore_empty
+
+
+@pytest.mark.parametrize(("annotation", "direction"), [("in", "scaleDown"), ("out", "scaleUp")])
+def test_a_paused_direction_leaves_the_other_one_free(annotation, direction):
+    annotations = {f"autoscaling.keda.sh/paused-scale-{annotation}": "true"}
+    block = printed(convert({**keda(prometheus()), "metadata": {"annotations": annotations}}))
+    assert (block.paused, block.raw["behavior"]) == (False, {direction: {"selectPolicy": "Disabled"}})
 
 
 def test_a_night_window_may_end_on_the_next_day():

@@ -32,6 +32,7 @@ from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.autoscaling.lagging_means import LaggingMeans
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, Ints, TrackingState
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
@@ -106,6 +107,7 @@ class Autoscaler:
         self._shortfalls = ShortfallNotifier(store)
         self._lost_signals = LostSignalNotifier(store)
         self._fallbacks = Fallbacks()
+        self._means = LaggingMeans()
         self._lock = Lock()
         self._fleet: Fleet | None = None
         self._handovers: Mapping[str, str] = {}
@@ -185,6 +187,7 @@ class Autoscaler:
             observation.at,
             watched,
             self._fallbacks,
+            self._means,
         )
         self._begin_windows(inputs, observation.at)
         verdicts = evaluate(self._table, inputs.columns, self._memory, observation.at)
@@ -266,6 +269,7 @@ class Autoscaler:
             windowed -= seeded
         self._unbegun = {table.index[name] for name in windowed}
         self._rows.forget_others(table.names)
+        self._means.keep_only(set(pairs))
         self._fleet, self._table, self._pairs, self._memory = fleet, table, pairs, memory
 
     def _consume(self, now: Micros) -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import numpy as np
 
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.signals.model import NoSample, Reading, SampleFault
 
 __all__ = ["Fallbacks", "rows_without_signal"]
 
@@ -25,18 +28,24 @@ def rows_without_signal(table: BlockTable, columns: Seen) -> list[int]:
     ]
 
 
+def _has_failed(readings: Sequence[Reading]) -> bool:
+    """Whether a signal is lost for another reason than an empty result."""
+    harmless = SampleFault.MISSING, SampleFault.NOT_ASKED
+    return any(isinstance(reading, NoSample) and reading.fault not in harmless for reading in readings)
+
+
 class Fallbacks:
     """Times the lost signals of services with a fallback. The timers are in memory, so a new plane waits again."""
 
     def __init__(self) -> None:
         self._lost_since: dict[str, Micros] = {}
 
-    def apply(self, table: BlockTable, columns: Seen, now: Micros) -> None:
+    def apply(self, table: BlockTable, columns: Seen, now: Micros, readings: Sequence[Reading]) -> None:
         """Set the floor of each row whose signal has been lost for long enough."""
         earlier, self._lost_since = self._lost_since, {}
         for row in rows_without_signal(table, columns):
             name, fallback = table.names[row], table.blocks[row].fallback
-            if fallback is None:
+            if fallback is None or (fallback.ignore_empty and not _has_failed(readings[table.pairs_of(row)])):
                 continue
             since = self._lost_since[name] = earlier.get(name, now)
             if now - since >= fallback.after_s * SECOND:

@@ -11,6 +11,7 @@ import msgspec
 
 from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
 from fleetwarden.domain.autoscaling import averages
+from fleetwarden.domain.autoscaling.lagging_means import LaggingMeans
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts, Words
 from fleetwarden.domain.autoscaling.tracking.state import Ints, TrackingState
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
@@ -113,6 +114,7 @@ def collect_inputs(
     now: Micros,
     watched: Mapping[str, str] = {},
     fallbacks: Fallbacks | None = None,
+    means: LaggingMeans | None = None,
 ) -> TickInputs:
     """Fill the columns.  `rollouts`: by service, the rollout that is under way; samples used are noted in `memory`."""
     columns = Seen.blank(table)
@@ -150,6 +152,7 @@ def collect_inputs(
             seen, overlap = observed.get(pair.service), ""
             reading = reading if seen is None else _over_ready_replicas(table, number, reading, definition, seen)
             if average:
+                reading = _without_lag(means, reading, float(table.pair_target[number]), definition, seen, now)
                 columns.value[number] = _average(table, inputs, number, reading, definition, seen)
             else:
                 columns.value[number], overlap = _total(table, memory, number, reading, definition)
@@ -165,7 +168,7 @@ def collect_inputs(
         elif reading.fault in OF_THE_SOURCE:
             failed.add(int(table.pair_row[number]))
     if fallbacks is not None:
-        fallbacks.apply(table, columns, now)
+        fallbacks.apply(table, columns, now, readings)
     _hold(table, columns, failed, now)
     inputs.used = memory.last_used.copy()
     return inputs
@@ -214,6 +217,21 @@ def _over_ready_replicas(
         value = averages.with_silent(sample, float(table.pair_target[number]), seen.ready)
         return msgspec.structs.replace(sample, value=value, series=seen.ready)
     return sample
+
+
+def _without_lag(
+    means: LaggingMeans | None,
+    sample: Sample,
+    target: float,
+    definition: Definition | None,
+    seen: ObservedService | None,
+    now: Micros,
+) -> Sample:
+    """Lower a mean that predates the newest replicas, but not below its target: it is no reason to scale down."""
+    if means is None or seen is None or not averages.is_mean_of_all(sample, definition):
+        return sample
+    bound = max(target, means.bounded(sample, definition, averages.reporting(sample, definition, seen), now))
+    return sample if sample.value <= bound else msgspec.structs.replace(sample, value=bound)
 
 
 def _has_silent_replicas(table: BlockTable, number: int, sample: Sample, seen: ObservedService) -> bool:

@@ -13,7 +13,16 @@ from typing import Final
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService
 from fleetwarden.domain.signals.model import Definition, Sample, SignalKind
 
-__all__ = ["REPLICA_LABELS", "aggregates", "corrected", "is_pushed_mean", "names_replica", "reporting", "with_silent"]
+__all__ = [
+    "REPLICA_LABELS",
+    "aggregates",
+    "corrected",
+    "is_mean_of_all",
+    "is_pushed_mean",
+    "names_replica",
+    "reporting",
+    "with_silent",
+]
 
 REPLICA_LABELS: Final = frozenset({"pod", "instance"})  # Prometheus tells the replicas of a service apart by these
 _GROUPING: Final = re.compile(r"(?i)\b(by|without)\s*\(([^)]*)\)")
@@ -38,7 +47,7 @@ def names_replica(sender: str, seen: ObservedService) -> bool:
 
 def reporting(sample: Sample, definition: Definition | None, seen: ObservedService) -> int:
     """The number of replicas whose load the average describes."""
-    if sample.series < 1 or _is_mean_of_all(sample, definition):
+    if is_mean_of_all(sample, definition):
         return seen.ready + sum(replica.unready for replica in seen.instances)
     if definition is None or definition.kind is not SignalKind.CPU:
         return sample.series
@@ -67,7 +76,10 @@ def with_silent(sample: Sample, target: float, ready: int) -> float:
     return min(target, (sample.value * sample.series + loaded * (ready - sample.series)) / ready)
 
 
-def _is_mean_of_all(sample: Sample, definition: Definition | None) -> bool:
+def is_mean_of_all(sample: Sample, definition: Definition | None) -> bool:
+    """Whether the source has averaged over the replicas, so that the sample does not show which of them it covers."""
+    if sample.series < 1:
+        return True
     if definition is not None and (definition.aggregated or definition.unaggregated):
         return definition.aggregated
     return sample.series == 1 and (definition is None or aggregates(definition.query))

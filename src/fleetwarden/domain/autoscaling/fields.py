@@ -98,14 +98,17 @@ def read_schedules(node: Node, *, low: int, high: int) -> tuple[Schedule, ...]:
 
 def read_fallback(node: Node, *, high: int) -> Fallback:
     """Parse `{replicas: 4, after_s: 60}`. `high` is the block's maximum."""
-    keys = read_mapping(node, "fallback", ("replicas", "after_s"), ("replicas",))
+    keys = read_mapping(node, "fallback", ("replicas", "after_s", "ignore_empty"), ("replicas",))
     if problem := problem_of_whole(keys["replicas"], 1, high):
         raise PartProblem(keys["replicas"], "fallback.replicas", f"{problem} (the upper limit is max)")
+    if "ignore_empty" in keys and not isinstance(keys["ignore_empty"].value, bool):
+        raise PartProblem(keys["ignore_empty"], "fallback.ignore_empty", "expected true or false")
+    ignore_empty = "ignore_empty" in keys and keys["ignore_empty"].value
     if "after_s" not in keys:
-        return Fallback(replicas=keys["replicas"].value)
+        return Fallback(replicas=keys["replicas"].value, ignore_empty=ignore_empty)
     if problem := problem_of_number(keys["after_s"], 0, 86_400):
         raise PartProblem(keys["after_s"], "fallback.after_s", problem)
-    return Fallback(replicas=keys["replicas"].value, after_s=float(keys["after_s"].value))
+    return Fallback(replicas=keys["replicas"].value, after_s=float(keys["after_s"].value), ignore_empty=ignore_empty)
 
 
 def read_cost(node: Node) -> CostCeiling:

@@ -30,6 +30,10 @@ _BETA1_TARGETS = {
     "averageValue": ("AverageValue", "averageValue"),
 }
 _BETA1_METRIC = {"metricName": "name", "selector": "selector", "metricSelector": "selector"}
+_PAUSED_DIRECTIONS = {
+    "autoscaling.keda.sh/paused-scale-in": "scaleDown",
+    "autoscaling.keda.sh/paused-scale-out": "scaleUp",
+}
 _RULES = ("stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance")
 
 
@@ -140,7 +144,12 @@ def _annotations(result: Conversion, node: Node | None, version: str) -> None:
         if key.text in _V1_ANNOTATIONS and version == "autoscaling/v1":
             remedy = "import the output of kubectl get hpa.v2.autoscaling NAME -o yaml"
             result.problem(key, f"annotation {key.text} holds fields of autoscaling/v2; {remedy}")
-        elif key.text.startswith("autoscaling.keda.sh/paused") and value.text != "false":
+        elif value.text == "false":
+            continue
+        elif direction := _PAUSED_DIRECTIONS.get(key.text):
+            result.scaling["behavior"].setdefault(direction, {})["selectPolicy"] = "Disabled"
+            result.notes.append(f"{key.text} became behavior.{direction}.selectPolicy: Disabled")
+        elif key.text.startswith("autoscaling.keda.sh/paused"):
             result.scaling["paused"] = True
             result.notes.append(f"{key.text} became paused: true, which keeps the current count")
 

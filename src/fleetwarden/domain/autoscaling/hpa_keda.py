@@ -89,9 +89,22 @@ def _fallback(result: Conversion, spec: Mapping[str, Node]) -> None:
     if "failureThreshold" in keys:
         poll_s = result.quantity("spec.pollingInterval", spec["pollingInterval"]) if "pollingInterval" in spec else 30
         fallback["after_s"] = poll_s * result.quantity("spec.fallback.failureThreshold", keys["failureThreshold"])
+    if _ignores_empty_results(spec["triggers"]):
+        fallback["ignore_empty"] = True
     result.scaling["fallback"] = fallback
     if behavior == "static":
         result.notes.append("unlike in KEDA, fallback never lowers the count")
+
+
+def _ignores_empty_results(triggers: Node) -> bool:
+    """Whether KEDA would not count an empty result of a prometheus trigger as a failure, which is its default."""
+    for trigger in triggers.items() if triggers.is_list else ():
+        kind, metadata = (trigger.get(key) if trigger.mapping else None for key in ("type", "metadata"))
+        if kind is not None and kind.text == "prometheus" and metadata is not None and metadata.mapping:
+            ignores = metadata.get("ignoreNullValues")
+            if ignores is None or ignores.text.lower() != "false":
+                return True
+    return False
 
 
 def _note_unconverted(result: Conversion, label: str, keys: Iterable[str]) -> None:

@@ -62,6 +62,7 @@ class Fallback(Record):
 
     replicas: int
     after_s: float = 60.0
+    ignore_empty: bool = False  # an empty result does not count as a lost signal
 
 
 class CostCeiling(Record):
