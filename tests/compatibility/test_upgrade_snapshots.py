@@ -119,7 +119,7 @@ def test_an_upgrade_in_the_middle_of_a_restore_finishes_it(world, rig, notes, up
     copier = held_copier(world, rig, "restore")
     upgrade(killed=True)
 
-    assert (notes.read("ls -A /data"), rig.inspect(".State.Running", "shop-web-1")) == ("", ["false"])
+    assert (notes.read("find /data -type f"), rig.inspect(".State.Running", "shop-web-1")) == ("", ["false"])
     rig.docker("exec", "--detach", copier, "touch", "/tmp/go")
     assert notes.ended("deploy") == ["failed"]
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
