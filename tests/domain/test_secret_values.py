@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 
 from fleetwarden.domain.redaction import redact_output, without_output
-from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in
+from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in, settings_variables
 
 ORDINARY = [
     "production",
@@ -140,7 +140,11 @@ def test_a_secret_is_masked_within_a_longer_base64_text(user):
         file_variables("X", b"db:5432:shop:app:Zq7xK9Vd2\n*:*:*:ro:Yh3nB8Qs1"),
         file_variables("X", b"[default]\nlogin   =  Zq7xK9Vd2"),
         file_variables("X", b'<a>\n<b id="1">Zq7xK9Vd2</b>'),
-        file_variables("X", "Zq7xK9Vd2\r\n".encode("utf-16")),
+        file_variables("X", "Zq7xK9Vd2\r\n".encode("utf-8-sig")),
+        settings_variables(b"stage: production\nlogin: Zq7xK9Vd2"),
+        argument_variables(["app", "production", "Zq7xK9Vd2"]),
+        argument_variables(["app", "-kZq7xK9Vd2", "--stage=production"]),
+        argument_variables(["app"], ["sh", "-c", "check --login=Zq7xK9Vd2 production"]),
         argument_variables(["redis-server", "--requirepass", "Zq7xK9Vd2", "--stage", "production"]),
         argument_variables(["redis-server", "--masterauth", "Zq7xK9Vd2", "--auth", "production"]),
         argument_variables(["app", "--auth", "Zq7xK9Vd2"]),
@@ -212,3 +216,21 @@ def test_a_secret_option_is_masked_in_an_error_that_quotes_the_command():
     options = "--requirepass {0} --app-key={0} --masterauth {0} --basic-auth bob:{0} --bypass cache"
     error = f'exec: "redis-server {options}": not found'
     assert masked(error.format("orchard"), {}) == error.format("***")
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["dbadmin ping -uroot -porchard", "curl -u root:orchard http://localhost/", "redis-cli -a orchard ping"],
+)
+def test_a_password_after_a_short_option_is_masked_although_it_is_a_word(command):
+    assert masked(command, argument_variables(["CMD-SHELL", command])) == command.replace("orchard", "***")
+
+
+def test_a_command_that_cannot_start_keeps_its_program_and_options():
+    command = ["start_the_shop_server", "--max-open-connections=100", "-progress", "--queue", "incoming_order_events"]
+    assert masked(" ".join(command), argument_variables(command)) == " ".join(command)
+
+
+def test_the_sentences_of_a_mounted_file_stay_readable_but_not_its_passphrase():
+    variables = settings_variables(b'error = "the database system is starting up"\npassword: plum orchard')
+    assert masked("the database system is starting up: plum orchard", variables).endswith("is starting up: ***")

@@ -1,27 +1,31 @@
 """Secret redaction for program output, applied before it is stored.
 
-Bounded per-line patterns match URLs with passwords, Authorization headers, values of secret-like names and known token
-formats. Masking is irreversible and cannot catch every secret. It must never fail or lengthen a line needlessly.
+Known values are masked first. Bounded per-line patterns then match URLs with passwords, Authorization headers, values
+of secret-like names and known token formats. Output that is stored or sent also loses whatever does not look like
+text. Masking is irreversible. It must never fail or lengthen a line needlessly.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from fleetwarden.domain.secret_search import SecretSearch
 from fleetwarden.domain.secret_values import SECRET_WORD, argument_variables, secret_values
+from fleetwarden.domain.word_shapes import mask_by_shape
 
 __all__ = [
     "LAST_OUTPUT",
     "MASK",
     "OUTPUT_LABEL",
     "PROBE_OUTPUT",
+    "harmless_words",
     "redact",
     "redact_error",
     "redact_output",
     "redacted_tail",
     "split_output",
+    "unmasked_tail",
     "withheld",
     "without_output",
 ]
@@ -147,6 +151,16 @@ def redacted_tail(
             break
         kept.append(encoded.decode())
     return tuple(reversed(kept)), len(kept) < len(lines)
+
+
+def harmless_words(lines: Iterable[str], names: Collection[str] = ()) -> tuple[str, ...]:
+    """Prepare redacted output to be stored or sent: keep only what looks like text, and the workload's own `names`."""
+    return tuple(mask_by_shape(line, MASK, names) for line in lines)
+
+
+def unmasked_tail(lines: Sequence[str], count: int) -> tuple[str, ...]:
+    """The last lines for a decision, which a mask over a host name could change. Never store, send or show them."""
+    return tuple(_COLOUR.sub("", line)[:_LINE_MAX] for line in lines[len(lines) - count :])
 
 
 def withheld(remedy: str = "") -> str:

@@ -6,7 +6,6 @@ A name cannot show that a value is harmless, so every value is a secret unless i
 from __future__ import annotations
 
 import base64
-import codecs
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,6 +23,7 @@ __all__ = [
     "is_secret_name",
     "names_secret",
     "secret_values",
+    "settings_variables",
 ]
 
 SECRET_WORD = (
@@ -71,6 +71,8 @@ _SCRIPT_DEPTH_MAX = 3  # of quoted scripts within scripts
 _SCRIPT_OPTION = re.compile(r"-[a-z]{0,4}c|CMD-SHELL")  # as in `sh -ec SCRIPT`
 _ASSIGNMENT = re.compile(r"([\w.-]+)=(.+)", re.DOTALL)
 _DEFAULT_VALUE = re.compile(r"\$\{(\w+):?[-=]([^}]+)\}")  # ${NAME:-value}
+_USER_OPTIONS = ("-u", "--user")
+_USER_AND_PASSWORD = re.compile(r"([^:]+):(?!//)(.+)")
 _AUTH_NAME = re.compile(r"(?i)auth$")
 _AUTH_METHOD = re.compile(r"(?:[A-Z]?[a-z]{1,15}|oauth2|md5|x509|sha-?\d+)(?:[-_.,](?:[a-z]{1,15}|\d{1,3}))*")
 _AUTHORIZATION_SCHEME = re.compile(r"(?i)bearer|basic|token")
@@ -100,23 +102,46 @@ def files_named_in(environment: Mapping[str, str]) -> dict[str, str]:
     return dict(named[:FILES_MAX])
 
 
-def argument_variables(arguments: Sequence[str]) -> dict[str, str]:
-    """The values that a command gives under a secret's name, and the passwords in its URLs, as variables.
-
-    Its other words may be a script, so they are no secrets.
-    """
-    literal = (each for each in _named_in_command(arguments, _SCRIPT_DEPTH_MAX) if not each[1].startswith(("$", "`")))
+def argument_variables(*commands: Sequence[str]) -> dict[str, str]:
+    """The words of commands as variables, each under the name that the command gives it, if any."""
+    found = (each for words in commands for each in _values_in_command(words, _SCRIPT_DEPTH_MAX))
+    literal = (each for each in found if not each[1].startswith(("$", "`")))
     return {f"argument {number}/{name}": value for number, (name, value) in enumerate(dict.fromkeys(literal))}
 
 
-def _named_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
-    """Each secret with its name. A word with spaces may be a script, and is searched as a command too."""
-    for before, word in pairwise(["", *words]):
-        if before.startswith("-") and "=" not in before and not word.startswith("-"):
-            yield from [("secret", word)] if is_secret_name(before) else _auth_secret(before, word)
+def _values_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
+    """Each value with its name. A word with spaces may be a script, and is searched as a command too."""
+    yield from (("secret", password) for password in _short_option_passwords(words))
+    for place, (before, word) in enumerate(pairwise(["", *words])):
+        option = before if before.startswith("-") and "=" not in before and not word.startswith("-") else ""
+        if option:
+            yield from [("secret", word)] if is_secret_name(option) else _auth_secret(option, word)
         yield from _named_in_word(word, is_script=_SCRIPT_OPTION.fullmatch(before) is not None)
-        if depth and len(word.split()) > 1:
-            yield from _named_in_command(_shell_words(word), depth - 1)
+        if len(word.split()) > 1:
+            yield from _values_in_command(_shell_words(word), depth - 1) if depth else ()
+        elif assignment := _ASSIGNMENT.fullmatch(word):
+            yield from _plain_value(assignment[1], assignment[2])
+        elif place and not word.startswith("--"):  # an error names the program or an option
+            yield from _plain_value(option, word[2:] if word.startswith("-") else word)
+
+
+def _plain_value(name: str, value: str) -> Iterator[tuple[str, str]]:
+    """A value to judge like that of a variable. Of a login, only the password is a secret."""
+    if not (_AUTH_NAME.search(name) or name in _USER_OPTIONS):
+        yield name.replace("-", "_"), value
+
+
+def _short_option_passwords(words: Sequence[str]) -> Iterator[str]:
+    """The passwords of `-u NAME -pVALUE`, `-u NAME:VALUE` and `redis-cli -a VALUE`, which may look like words."""
+    has_user = any(word.startswith(_USER_OPTIONS) for word in words)
+    is_redis = any(word.endswith(("redis-cli", "valkey-cli")) for word in words)
+    for before, word in pairwise(["", *words]):
+        if has_user and word.startswith("-p"):
+            yield word[2:]
+        elif before in _USER_OPTIONS and (login := _USER_AND_PASSWORD.fullmatch(word)) and login[1] != login[2]:
+            yield login[2]
+        elif is_redis and before == "-a":
+            yield word
 
 
 def _named_in_word(word: str, *, is_script: bool) -> Iterator[tuple[str, str]]:
@@ -160,12 +185,17 @@ def _shell_words(script: str) -> list[str]:
 
 def file_variables(name: str, content: bytes) -> dict[str, str]:
     """A file's content as variables. It may be a configuration, so of several lines only the values count."""
-    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    lines = [] if len(content) > FILE_BYTES_MAX else content.decode(encoding, "replace").strip().splitlines()
+    lines = [] if len(content) > FILE_BYTES_MAX else content.decode("utf-8-sig", "replace").strip().splitlines()
     if len(lines) == 1 and (" " not in lines[0] or is_secret_name(name)):
         return {name: lines[0]}
     values = (each for line in lines for each in _values_in(line.strip()))
     return {f"{name}/{number}/{key}": value for number, (key, value) in enumerate(values)}
+
+
+def settings_variables(content: bytes) -> dict[str, str]:
+    """The values of a file that may hold secrets. It may also be a script, whose sentences must stay readable."""
+    values = {} if b"\0" in content else file_variables("", content)
+    return {name: value for name, value in values.items() if " " not in value or is_secret_name(name)}
 
 
 def _values_in(line: str) -> Iterator[tuple[str, str]]:

@@ -23,7 +23,7 @@ class InstanceEvidence(Record):
 
     `ended` describes the process exit ("" while running). `lines` is the log tail, oldest first; `cut` means that it
     was truncated. If some secrets cannot be read, `lines` says so, and `partly_masked` has the tail. That is shown on
-    request, and never stored or sent.
+    request, and never stored or sent. `unmasked` is the tail as it was written, which only decisions read.
     """
 
     id: str
@@ -35,6 +35,7 @@ class InstanceEvidence(Record):
     lines: tuple[str, ...] = ()
     cut: bool = False
     partly_masked: tuple[str, ...] = ()
+    unmasked: tuple[str, ...] = ()
 
 
 @runtime_checkable

@@ -16,7 +16,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Refused, Retryable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
-from fleetwarden.domain.redaction import redact, redacted_tail
+from fleetwarden.domain.redaction import harmless_words, redact, redacted_tail
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 
@@ -30,6 +30,7 @@ TOTAL_BYTES_MAX = 96 * 1024  # for all replicas; at most twice this as JSON
 INSTANCES_MAX = 32
 PATIENCE_S = 10.0  # for a read that a decision depends on
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
+_NEVER_KEPT = ("partly_masked", "unmasked")
 
 
 class CaptureCollector:
@@ -61,7 +62,7 @@ class CaptureCollector:
         return instances
 
     def lines_of(self, service: Service, replicas: frozenset[str]) -> list[str] | None:
-        """Return the last output of these replicas for a decision. Never raises.
+        """Return the last output of these replicas for a decision. It is not masked. Never raises.
 
         The result is None if the read has failed for now, as on an engine that is too slow. Output that can never be
         read, as with some logging drivers, counts as empty.
@@ -77,7 +78,9 @@ class CaptureCollector:
         except Exception as error:  # noqa: BLE001 - a refusal, or third-party code
             log.warning("output not readable", service=service.name, error=str(error))
             return []
-        return [line for instance in _body(service, found)["instances"] for line in instance["lines"]]
+        return [
+            line for instance in found[:INSTANCES_MAX] for line in (instance.unmasked or instance.lines)[-LINES_MAX:]
+        ]
 
     def _capture(self, service: Service, only: frozenset[str] | None) -> Mapping[str, JsonValue] | None:
         source = self._sources.get(service.substrate)
@@ -85,7 +88,7 @@ class CaptureCollector:
             return None
         try:
             found = source.capture(service, only, lines_max=LINES_MAX, bytes_max=BYTES_MAX)
-            return _body(service, found)
+            return _body([_by_shape(service, each) for each in _masked(service, found)])
         except FleetError as error:
             log.warning("evidence not captured", service=service.name, error=str(error))
             return {"instances": [], "problem": redact(f"not captured: {error}")}
@@ -96,6 +99,7 @@ class CaptureCollector:
     def last_lines(self, service: Service, lines_max: int = LINES_MAX) -> Mapping[str, JsonValue]:
         """Return current log tails as `{instances, problem?}`, redacted. Size limits grow with `lines_max`.
 
+        Ids and hashes stay, unless a replica's secrets cannot be read: any of them could then be such a secret.
         Raises Refused if the substrate has no logs, or Retryable if nothing could be read.
         """
         source = self._sources.get(service.substrate)
@@ -104,27 +108,38 @@ class CaptureCollector:
                 f"the output of {service.name} is unavailable: its substrate provides no logs", code="no_output"
             )
         found = source.capture(service, None, lines_max=lines_max, bytes_max=BYTES_MAX * lines_max // LINES_MAX)
-        return _body(service, [replace(each, lines=each.partly_masked or each.lines) for each in found], lines_max)
+        shown = [
+            _by_shape(service, replace(each, lines=each.partly_masked)) if each.partly_masked else each
+            for each in found
+        ]
+        return _body(_masked(service, shown, lines_max))
 
 
-def _body(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> Mapping[str, JsonValue]:
-    """Build a redacted capture, dividing the size limit among the replicas."""
-    kept = found[:INSTANCES_MAX]
-    share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(kept))) * lines_max // LINES_MAX
+def _masked(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> list[InstanceEvidence]:
+    """Redact each replica's log from the end, dividing the size limit among the replicas."""
+    share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(found[:INSTANCES_MAX]))) * lines_max // LINES_MAX
     environment = {} if service.spec is None else service.spec.env
-    body: dict[str, JsonValue] = {"instances": [_clean(instance, lines_max, share, environment) for instance in kept]}
-    if len(found) > len(kept):
-        body["problem"] = f"{len(found) - len(kept)} more replicas are not captured"
+
+    def masked(evidence: InstanceEvidence) -> InstanceEvidence:
+        lines, cut = redacted_tail(evidence.lines, environment, lines_max, share)
+        return replace(evidence, ended=redact(evidence.ended), lines=lines, cut=evidence.cut or cut)
+
+    return [masked(each) if place < INSTANCES_MAX else replace(each, lines=()) for place, each in enumerate(found)]
+
+
+def _by_shape(service: Service, evidence: InstanceEvidence) -> InstanceEvidence:
+    return replace(evidence, lines=harmless_words(evidence.lines, (service.name, evidence.id, evidence.version)))
+
+
+def _body(found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
+    instances = [
+        {name: value for name, value in plain(each).items() if name not in _NEVER_KEPT} | {"lines": list(each.lines)}
+        for each in found[:INSTANCES_MAX]
+    ]
+    body: dict[str, JsonValue] = {"instances": instances}
+    if len(found) > len(instances):
+        body["problem"] = f"{len(found) - len(instances)} more replicas are not captured"
     return body
-
-
-def _clean(
-    evidence: InstanceEvidence, lines_max: int, bytes_max: int, environment: Mapping[str, str]
-) -> dict[str, JsonValue]:
-    """Redact a replica's log from the end, stopping at the size limit."""
-    lines, cut = redacted_tail(evidence.lines, environment, lines_max, bytes_max)
-    fields = {name: value for name, value in plain(evidence).items() if name != "partly_masked"}
-    return {**fields, "ended": redact(evidence.ended), "lines": list(lines), "cut": evidence.cut or cut}
 
 
 def keep(tx: Tx, action_seq: int, body: Mapping[str, JsonValue] | None) -> None:

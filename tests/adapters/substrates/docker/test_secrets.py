@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.observation import secrets
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.redaction import withheld
@@ -45,20 +46,45 @@ def test_the_secrets_of_a_compose_service_are_masked_wherever_they_lie(bench, ri
     assert output(bench, bench.service()) == ["production *** *** ***" if readable else WITHHELD]
 
 
+@pytest.mark.parametrize("on_host", [True, False])
+def test_the_passwords_of_a_mounted_file_and_a_health_check_are_masked(bench, rig, tmp_path, monkeypatch, on_host):
+    """Both are words, so their shape does not give them away."""
+    if not on_host:
+        monkeypatch.setattr(secrets, "read_here", lambda *_: b"")
+    (tmp_path / "config.yml").write_text("stage: production\npassword: orchard\n")
+    (tmp_path / "dbadmin").write_text('echo "production: $* failed, $(printf u7Hq2)LmX9p"; exit 1')
+    rig.compose(
+        "web",
+        replicas=1,
+        probe=False,
+        command=["sh", "-c", "echo cannot parse config.yml near $$(cut -d: -f2 /config.yml); sleep 600"],
+        volumes=[f"{tmp_path}/{name}:/{name}:ro" for name in ("config.yml", "dbadmin")],
+        healthcheck={"test": "sh /dbadmin ping -uroot -pwindow", "interval": "500ms", "retries": 1},
+    )
+    service = bench.service()
+    assert output(bench, service) == ["cannot parse config.yml near production ***"]
+    eventually(lambda: "failed" in bench.see(service).instances[0].detail)
+    assert bench.see(service).instances[0].detail.endswith("production: ping -uroot -p*** failed, ***")
+
+
 def test_the_output_of_a_swarm_service_with_secrets_needs_a_label(bench, rig):
     rig.docker("secret", "create", "login", "-", stdin="u7Hq2LmX9p")
     try:
         rig.swarm(
-            "web", "--secret=login", "--env=X=Zk3jW8sPq1", "--entrypoint=sh -c 'echo up $X; sleep 600'", replicas=1
+            "web",
+            "--secret=login",
+            "--env=X=Zk3jW8sPq1",
+            "--entrypoint=sh -c 'echo up $X $(cat /run/secrets/login); sleep 600'",
+            replicas=1,
         )
         service = bench.service(docker={"swarm": "web"})
         assert output(bench, service) == [withheld()]
         captures = CaptureCollector({"docker": bench.substrate.evidence})
-        assert captures.last_lines(service)["instances"][0]["lines"] == ["up ***"]
+        assert captures.last_lines(service)["instances"][0]["lines"] == ["up *** ***"]
         [stored] = captures.of_replica(service, "web.1")
         assert "up ***" not in str(stored)
         rig.docker("service", "update", "--detach", "--label-add=fleetwarden.output=true", "web")
-        assert output(bench, service) == ["up ***"]
+        assert captures.of_replica(service, "web.1")[0]["lines"] == ["up *** ***"]
     finally:
         rig.docker("service", "rm", "web")
         rig.docker("secret", "rm", "login")

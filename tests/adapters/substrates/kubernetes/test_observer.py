@@ -179,6 +179,22 @@ def test_the_values_of_a_pods_secrets_are_not_shown(bench, kube, may_read, shown
     assert until(logged) == [shown]
 
 
+def test_the_passwords_of_probes_and_lifecycle_hooks_are_not_shown(bench, kube):
+    container = {
+        "command": ["sh", "-c", "echo production orc_hard win_dow | tr -d _; sleep 600"],
+        "readinessProbe": {"exec": {"command": ["true", "-uroot", "-porchard"]}},
+        "lifecycle": {"preStop": {"exec": {"command": ["true", "--token", "window"]}}},
+    }
+    kube.create(replicas=1, container=container, wait=False)
+    service = bench.declare()
+
+    def logged():
+        pods = bench.substrate.evidence.capture(service, None, lines_max=10, bytes_max=1000)
+        return [line for pod in pods for line in pod.lines]
+
+    assert until(logged) == ["production *** ***"]
+
+
 def test_a_crash_loop_is_down_with_its_reason_and_redacted_logs_and_can_be_stopped(bench, kube):
     container = {
         "command": ["sh", "-c", "echo starting; echo denied $DB_PASSWORD; exit 3"],

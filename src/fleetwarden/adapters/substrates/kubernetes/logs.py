@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec
 from fleetwarden.adapters.substrates.kubernetes.status import last_exit, replica
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import redacted_tail
+from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["PodLogs"]
@@ -69,5 +69,6 @@ class PodLogs:
             ended=ended,
             lines=(WITHHELD,) if known is None else kept,
             partly_masked=kept if known is None else (),
+            unmasked=unmasked_tail(lines, len(kept)),
             cut=truncated or cut,
         )

@@ -38,8 +38,7 @@ class PodSecrets:
             listed = self._get(PODS.path(self._namespace), fieldSelector=f"metadata.name={pod.metadata.name}")
             if found := next(iter(listed["items"]), None):
                 containers = (*found["spec"].get("initContainers", ()), *found["spec"]["containers"])
-                words = [word for each in containers for key in ("command", "args") for word in each.get(key, ())]
-                variables |= argument_variables(words)
+                variables |= argument_variables(*(words for each in containers for words in _commands(each)))
                 for name in sorted(set(_references(found["spec"])))[:FILES_MAX]:
                     variables |= self._secret(name)
                 return variables
@@ -61,6 +60,18 @@ class PodSecrets:
 
     def _get(self, path: str, **params: str) -> Any:
         return msgspec.json.decode(self._api.request("GET", path, params=params, timeout=2).content)
+
+
+def _commands(container: Any) -> Iterator[list[str]]:
+    """The container's own command, and those of its probes and lifecycle hooks. A request is written as for curl."""
+    yield [*container.get("command", ()), *container.get("args", ())]
+    probes = (container.get(name, {}) for name in ("startupProbe", "readinessProbe", "livenessProbe"))
+    for handler in (*probes, *container.get("lifecycle", {}).values()):
+        if "exec" in handler:
+            yield handler["exec"].get("command", [])
+        elif "httpGet" in handler:
+            headers = (f"{each['name']}: {each['value']}" for each in handler["httpGet"].get("httpHeaders", ()))
+            yield ["curl", handler["httpGet"].get("path", "/"), *headers]
 
 
 def _references(node: object) -> Iterator[str]:

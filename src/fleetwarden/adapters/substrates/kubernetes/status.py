@@ -26,12 +26,13 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.redaction import harmless_words, redact
 
 __all__ = ["last_exit", "observation", "pod_status", "replica"]
 
 NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")
+_QUOTES_COMMAND = frozenset({"PostStartHookError", "PreStartHookError", "RunContainerError", "CreateContainerError"})
 _NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "RegistryUnavailable")
 _LOST = "files outside persistent volumes are lost"
 _SIDE_EFFECTS: Mapping[str, tuple[str, ...]] = {
@@ -246,9 +247,14 @@ def _failure(container: ContainerStatus) -> str:
         return ""
     waiting = container.state.waiting
     if waiting is not None and waiting.reason not in _STARTING:
-        return f"{waiting.reason} ({last_exit(container) or shorten(waiting.message, 300)})"
+        return f"{waiting.reason} ({last_exit(container) or shorten(_message(waiting.reason, waiting.message), 300)})"
     ended = last_exit(container)
     return f"running, but not ready since a restart ({ended})" if ended and container.state.running else ended
+
+
+def _message(reason: str, message: str) -> str:
+    """The kubelet's message about a failed hook or start quotes the command and its output."""
+    return harmless_words([redact(message)])[0] if reason in _QUOTES_COMMAND else message
 
 
 def last_exit(container: ContainerStatus) -> str:

@@ -15,7 +15,7 @@ from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import redacted_tail
+from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["ProcessEvidence", "tail"]
@@ -46,7 +46,8 @@ class ProcessEvidence:
     def _one(
         self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
-        lines, cut = self._lines(service, slot.index, variables, lines_max, bytes_max)
+        written, cut = self._lines(service, slot.index, lines_max)
+        lines, more = redacted_tail(written, variables, lines_max, bytes_max)
         record, leader = slot.own_record, slot.leader
         pid = leader.pid if leader is not None else (record.pid or None if record is not None else None)
         return InstanceEvidence(
@@ -57,20 +58,18 @@ class ProcessEvidence:
             started_at=record.started_at if record is not None else None,
             ended="" if leader is not None else self._supervisor.how_ended(slot),
             lines=lines,
-            cut=cut,
+            cut=cut or more,
+            unmasked=unmasked_tail(written, len(lines)),
         )
 
-    def _lines(
-        self, service: Service, index: int, variables: Mapping[str, str], lines_max: int, bytes_max: int
-    ) -> tuple[tuple[str, ...], bool]:
+    def _lines(self, service: Service, index: int, lines_max: int) -> tuple[tuple[str, ...], bool]:
         path = self._logs.path(service.name, index)
         lines, cut = tail(path, lines_max, READ_BYTES_MAX)
         if not cut and len(lines) < lines_max:
             used = sum(len(line.encode()) + 1 for line in lines)
             older, cut = tail(path.with_name(f"{path.name}.1"), lines_max - len(lines), READ_BYTES_MAX - used)
             lines = older + lines
-        kept, more = redacted_tail(lines, variables, lines_max, bytes_max)
-        return kept, cut or more
+        return lines, cut
 
 
 def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:

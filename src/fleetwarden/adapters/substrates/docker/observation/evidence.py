@@ -13,7 +13,7 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD, Container, environment_of
 from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.redaction import redacted_tail, withheld
+from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
 __all__ = ["Capture", "unframe"]
@@ -25,6 +25,7 @@ class _Tail(NamedTuple):
     lines: tuple[str, ...] = ()
     cut: bool = False
     partly_masked: tuple[str, ...] = ()
+    unmasked: tuple[str, ...] = ()
 
 
 class Capture:
@@ -38,16 +39,14 @@ class Capture:
         for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
                 container = replica.container
-                lines, cut, partly_masked = self.tail(container)
+                tail = self._log(container)
                 yield InstanceEvidence(
                     id=replica.name,
                     status=replica.status.value,
                     version=container.version,
                     started_at=container.started_at or None,
                     ended=container.exit_description if container.state in ("exited", "restarting") else "",
-                    lines=lines,
-                    cut=cut,
-                    partly_masked=partly_masked,
+                    **tail._asdict(),
                 )
 
     def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
@@ -59,28 +58,29 @@ class Capture:
                     task = service.exits(name)[0] if down else tasks[0]
                     path, variables = f"/tasks/{task['ID']}", partial(task_variables, task["Spec"], service.labels)
                     env = environment_of(task["Spec"].get("ContainerSpec", {}))
-                    lines, cut, partly_masked = (
-                        self._tail(path, variables, env, withheld()) if container_of(task) else _Tail()
-                    )
+                    tail = self._tail(path, variables, env, withheld()) if container_of(task) else _Tail()
                     yield InstanceEvidence(
                         id=name,
                         status=instance.status.value,
                         version=instance.version,
                         started_at=instance.started_at,
                         ended=instance.detail if down else "",
-                        lines=lines,
-                        cut=cut,
-                        partly_masked=partly_masked,
+                        **tail._asdict(),
                     )
 
     def tail(self, container: Container) -> _Tail:
+        """The container's last lines, fit to be stored and sent."""
+        tail = self._log(container)
+        return _Tail(harmless_words(tail.lines, (container.name, container.version)), tail.cut)
+
+    def _log(self, container: Container) -> _Tail:
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
         return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD)
 
     def of_command(self, container: Container, command: Sequence[str], output: bytes) -> tuple[str, ...]:
-        """The last lines of a command that ran in this container."""
+        """The last lines of a command that ran in this container, fit to be stored and sent."""
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container, also=command)
-        return self._redacted(output, variables, container.env, WITHHELD).lines
+        return harmless_words(self._redacted(output, variables, container.env, WITHHELD).lines, (container.name,))
 
     def _tail(
         self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
@@ -99,7 +99,8 @@ class Capture:
         lines = output[-READ_BYTES_MAX:].decode(errors="replace").splitlines()[1 if truncated else 0 :]
         known = variables() if lines else {}
         kept, cut = redacted_tail(lines, known or env, self._lines_max, self._bytes_max)
-        return _Tail((instead,), truncated or cut, kept) if known is None else _Tail(kept, truncated or cut)
+        tail = _Tail(kept, truncated or cut, unmasked=unmasked_tail(lines, len(kept)))
+        return tail._replace(lines=(instead,), partly_masked=kept) if known is None else tail
 
 
 def unframe(output: bytes) -> bytes:

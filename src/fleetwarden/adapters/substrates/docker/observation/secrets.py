@@ -10,10 +10,11 @@ import json
 import posixpath
 import re
 import tarfile
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.compose.compose_files import (
@@ -32,10 +33,12 @@ from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.secret_values import (
     FILE_BYTES_MAX,
+    FILES_MAX,
     argument_variables,
     file_variables,
     files_named_in,
     is_secret_name,
+    settings_variables,
 )
 
 __all__ = ["container_variables", "task_variables"]
@@ -43,6 +46,14 @@ __all__ = ["container_variables", "task_variables"]
 ARCHIVE_BYTES_MAX = 1 << 20
 LINKS_MAX = 3
 _SECRET_PATH = re.compile(r"(?i)(?<![a-z])(?:secret|password|credential|token)s?(?![a-z])[^/]*(?:/[^/]+)?$|\.env$")
+_FILE_PATH = re.compile(r"(?:\.(?!sock$|d$)\w+|file|/config)$")  # spares a read of most folders
+
+
+class _Mount(NamedTuple):
+    container_id: str
+    path: str
+    source: str
+    by_engine: bool  # whether the engine may be asked for a file that the plane does not see
 
 
 def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, str] | None:
@@ -50,7 +61,8 @@ def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, st
     spec = template.get("ContainerSpec", {})
     if spec.get("Secrets") and not as_boolean(labels.get(OUTPUT_LABEL)):
         return None
-    return {**environment_of(spec), **argument_variables([*(spec.get("Command") or ()), *(spec.get("Args") or ())])}
+    command = [*(spec.get("Command") or ()), *(spec.get("Args") or ())]
+    return {**environment_of(spec), **argument_variables(command, _health_check(spec))}
 
 
 def container_variables(
@@ -64,13 +76,15 @@ def container_variables(
     body = json.loads(container.inspection or b"{}")
     config = body.get("Config") or {}
     command = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
-    health_check = (config.get("Healthcheck") or {}).get("Test") or ()
     declared = compose.known(container)  # an observation must not wait for files that have been resolved before
     if declared is None or declared.pending:
         declared = compose.declared(container) if may_declare_extras(container) else Declared()
-    words = [*command, *health_check, *_hook_words(container, declared), *also]
-    variables = {**container.env, **argument_variables(words)}
+    variables = {
+        **container.env,
+        **argument_variables(command, _health_check(config), *_hooks(container, declared), also),
+    }
     files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
+    variables |= _mounted_settings(engine, container, body, files.keys(), fresh=fresh)
     mounts = {each["Destination"]: each.get("Source", "") for each in body.get("Mounts") or ()}
     from_host = engine.address.startswith("unix:") and creatable_folders(engine, container)
     for path in sorted(files.keys() & mounts) if from_host else ():
@@ -93,11 +107,53 @@ def container_variables(
     return None if incomplete and not as_boolean(container.labels.get(OUTPUT_LABEL)) else variables
 
 
-def _hook_words(container: Container, declared: Declared) -> list[str]:
-    """The commands and variables of its hooks, which may write to the container's log."""
+def _health_check(config: Json) -> Sequence[str]:
+    test: Sequence[str] = (config.get("Healthcheck") or {}).get("Test") or ()
+    return test[1:] if test and test[0] == "CMD" else test
+
+
+def _hooks(container: Container, declared: Declared) -> list[Sequence[str]]:
+    """The commands of its hooks after their variables. Hooks may write to the container's log."""
     hooks = (*declared.post_start, *declared.pre_stop)
-    words = [word for hook in hooks for word in (*hook.environment, *hook.command)]
-    return [*words, "sh", "-c", container.labels.get(PRE_UPDATE, "")]
+    commands: list[Sequence[str]] = [(*hook.environment, *hook.command) for hook in hooks]
+    return [*commands, ("sh", "-c", container.labels.get(PRE_UPDATE, ""))]
+
+
+def _mounted_settings(
+    engine: Engine, container: Container, body: Json, secret_files: Collection[str], *, fresh: bool
+) -> dict[str, str]:
+    """The values of the other files that are mounted singly. One that cannot be read is left to the rule by shape."""
+    bound = (each for each in body.get("Mounts") or () if each["Type"] == "bind")
+    sources = {each["Destination"]: each.get("Source", "") for each in bound if _FILE_PATH.search(each["Destination"])}
+    variables: dict[str, str] = {}
+    for path in sorted(sources.keys() - secret_files)[:FILES_MAX]:
+        # A read through the engine creates the missing source of any mount, which must not happen to a data folder.
+        by_engine = (engine.acting or engine.is_podman) and not creatable_folders(engine, container)
+        mount = _Mount(container.id, path, sources[path], by_engine)
+        first = _first_read_mounted(engine, container.started_at, mount)
+        now = _read_mounted(engine, mount) if fresh and first else b""
+        for when, content in (("", first), ("now", now)):
+            variables |= {f"{when}{mount.path}/{key}": value for key, value in settings_variables(content).items()}
+    return variables
+
+
+@lru_cache(maxsize=512)
+def _first_read_mounted(engine: Engine, _run: Micros, mount: _Mount) -> bytes:
+    return _read_mounted(engine, mount)
+
+
+def _read_mounted(engine: Engine, mount: _Mount) -> bytes:
+    content = read_here(mount.source, FILE_BYTES_MAX + 1) if engine.address.startswith("unix:") else b""
+    if content or not mount.by_engine:
+        return content
+    with suppress(EngineError, tarfile.TarError):
+        engine.require_sources(mount.container_id)
+        start = engine.read_start(f"/containers/{mount.container_id}/archive", 2 * FILE_BYTES_MAX, path=mount.path)
+        with tarfile.open(fileobj=io.BytesIO(start), mode="r:") as archive:
+            member = archive.next()
+            if member and member.isfile() and (file := archive.extractfile(member)):
+                return file.read()
+    return b""
 
 
 def _may_have_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:

@@ -22,7 +22,7 @@ from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import PROBE_OUTPUT, redact_error, redact_output, withheld
+from fleetwarden.domain.redaction import PROBE_OUTPUT, harmless_words, redact_error, redact_output, withheld
 from fleetwarden.domain.wall_time import from_wall
 
 __all__ = [
@@ -291,6 +291,7 @@ class Container(Record):
                 lines = self.probe_output.strip().splitlines()
                 known = secrets() if lines else {}
                 last_line = WITHHELD if known is None else next(redact_output(lines, {**self.env, **known}), "")
+                [last_line] = harmless_words([last_line], (self.name,))
                 return InstanceStatus.DOWN, f"{PROBE_OUTPUT}{last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
             return _UNDECIDED.get(self.health, InstanceStatus.UP), detail
