@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
-import secrets
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -29,11 +29,14 @@ def atomic_write(path: Path, *, mode: int = 0o600, concurrent: bool = False) -> 
     The umask applies to `mode`. The temporary file is `.NAME.new`, so the next write removes what a crash has left.
     Writers that hold no common lock set `concurrent`, and each gets its own `.NAME.RANDOM.new`.
     """
-    unique = f".{secrets.token_hex(8)}" if concurrent else ""
-    temporary = path.with_name(f".{path.name}{unique}.new")
+    temporary = path.with_name(f".{path.name}.new")
+    if concurrent:
+        descriptor, name = tempfile.mkstemp(".new", f".{path.name}.", path.parent)
+        os.close(descriptor)
+        temporary = Path(name)
     temporary.unlink(missing_ok=True)  # a leftover may have another mode, or be a link
     try:
-        with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+        with open(temporary, "xb", opener=lambda file, flags: os.open(file, flags, mode)) as file:
             yield file
             file.flush()
             os.fsync(file.fileno())

@@ -14,7 +14,6 @@ import struct
 from pathlib import Path
 
 import msgspec
-import psutil
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
@@ -30,6 +29,8 @@ _OVER_A_NETWORK = frozenset(
 
 def network_file_system(path: Path) -> str:
     """Return the type of network file system that contains `path`, or "". The path need not exist."""
+    import psutil  # most commands that read the lock never need it
+
     try:
         mounts = psutil.disk_partitions(all=True)
     except OSError:

@@ -21,7 +21,7 @@ from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, Spawn
 from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import ActionRequest
-from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.fleet import ProcessSpec, Service
 from fleetwarden.ports.actuation import ActuationCall
 
 FOLDER, FLEET, WHEN, KIND, SERVICE, KEY = sys.argv[1:7]
@@ -31,6 +31,10 @@ PARAMS = {"version": sys.argv[7]} if len(sys.argv) > 7 else {}
 def point(name: str) -> None:
     if name == WHEN:
         os.kill(os.getpid(), signal.SIGKILL)
+
+
+class ProcessService(Service):
+    spec: ProcessSpec | None = None
 
 
 class DyingSpawner(PosixSpawner):
@@ -60,7 +64,7 @@ def main() -> None:
         log_bytes_max=16 * 1024,
         logs_kept=100,
     )
-    service = msgspec.json.decode(SERVICE, type=Service)
+    service = msgspec.json.decode(SERVICE, type=ProcessService)
     request = ActionRequest(
         kind=KIND, target=service.name, params=PARAMS, source="operator", requested_by="test", key=KEY
     )

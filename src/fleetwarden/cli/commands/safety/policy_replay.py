@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fleetwarden.app.cursors import cursor_at
 from fleetwarden.cli.backend import Backend
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.identifiers import parse_id
@@ -64,5 +65,7 @@ def _oldest_first(backend: Backend) -> Iterator[dict[str, Any]]:
     starts = range(0, parse_id("D", newest[0]["id"]) if newest else 0, PAGE)
     with typer.progressbar(starts, label="Replaying", file=sys.stderr, hidden=not sys.stderr.isatty()) as progress:
         for start in progress:
-            page = backend.page("decisions", {"limit": PAGE, "cursor": start + PAGE + 1})["items"]
+            page = backend.page("decisions", {"limit": PAGE, "cursor": cursor_at("decisions", start + PAGE + 1)})[
+                "items"
+            ]
             yield from (item for item in reversed(page) if parse_id("D", item["id"]) > start)
