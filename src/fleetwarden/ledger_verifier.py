@@ -406,7 +406,24 @@ def _items(connection: sqlite3.Connection) -> Iterator[Item]:
     for row in connection.execute(states):
         yield {"type": "state", **dict(row)}
     for row in connection.execute("SELECT * FROM texts ORDER BY digest"):
-        yield {"type": "text", **dict(row)}
+        yield {"type": "text", **_whole_text(connection, dict(row))}
+
+
+def _whole_text(connection: sqlite3.Connection, row: Item) -> Item:
+    """A row with a `base` holds a JSON list of new strings and of ranges to copy from that text."""
+    chain = {row["digest"]: row}
+    link = row
+    while link.get("base") and link["base"] not in chain:
+        if (found := connection.execute("SELECT * FROM texts WHERE digest = ?", [link["base"]]).fetchone()) is None:
+            break
+        link = chain[found["digest"]] = dict(found)
+    body, *deltas = (each["body"] for each in reversed(chain.values()))
+    try:
+        for delta in deltas:
+            body = "".join(part if isinstance(part, str) else body[slice(*part)] for part in json.loads(delta))
+    except (ValueError, TypeError):
+        body = row["body"]  # damaged, so it fails the check of its digest
+    return {key: row[key] for key in ("digest", "kind", "name", "at")} | {"body": body}
 
 
 def _with_row(connection: sqlite3.Connection, entry: sqlite3.Row) -> Item:

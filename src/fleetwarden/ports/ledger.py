@@ -69,7 +69,7 @@ class KeptText(Record):
 
 
 class Texts(Protocol):
-    """Content-addressed configuration texts, retained indefinitely."""
+    """Content-addressed configuration texts."""
 
     def keep(self, *, kind: str, name: str, body: str) -> str:
         """Store a text if it is new, and return its digest."""

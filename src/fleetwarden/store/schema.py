@@ -97,6 +97,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
     *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020", "0021", "0022", "0023", "0024", "0025"),
+    "0026",
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -701,6 +702,9 @@ texts = table(
     text("name"),
     text("body"),
     integer("at"),
+    text("base", null=True),  # if set, the body is a delta against the text with this digest
+    index("texts_of_name", "name", "at"),
+    index("texts_of_base", "base"),
 )
 
 # Shadow evaluations, as runs of equal verdicts, and missing replicas.

@@ -377,6 +377,17 @@ def test_only_replaced_registry_texts_are_deleted(bench, tmp_path):
     assert bench.store.read(lambda tx: last_good_registry(tx, "fleet.yml")) == ["registry reverted to"]
 
 
+def test_the_base_of_a_kept_text_is_not_deleted(bench, tmp_path):
+    bodies, digests = ["".join(f"line {number}\n" for number in range(1000 + more)) for more in range(3)], []
+    for body in bodies:
+        bench.clock.advance(1)
+        keep = partial(lambda tx, **text: tx.texts.keep(**text), kind="registry", name="fleet.yml", body=body)
+        digests.append(bench.store.transact("keep", keep))
+    prune_all(bench, tmp_path)
+    kept = bench.store.read(lambda tx: [tx.texts.get(digest) for digest in digests])
+    assert [text and text.body for text in kept] == [bodies[0], None, bodies[2]]
+
+
 def test_a_kept_decision_keeps_the_abandoned_record_that_it_links(bench, tmp_path):
     world = Scaling(bench, scaled(cooldown_s=0))
     for value in (30, 40):

@@ -174,6 +174,7 @@ def _sweeps() -> Sequence[Statement]:
     replaced = sa.select(text.c.digest).where(
         one_of(text.c.kind, "registry"),
         _exists(later, later.c.name == text.c.name, later.c.at > text.c.at, _old(later.c.at)),
+        ~_exists(later, later.c.base == text.c.digest),
         ~_exists(facts, _contains(facts.c.value, text.c.digest)),  # in force, or the fallback for an invalid file
         ~_exists(journal, one_of(journal.c.topic, "configuration"), _contains(journal.c.detail, text.c.digest)),
     )
