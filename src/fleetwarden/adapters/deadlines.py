@@ -24,7 +24,14 @@ from fleetwarden.ports.notices import Channel, Message
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock, Notice, Notifier
 
-__all__ = ["DeadlineActuator", "DeadlineChannel", "DeadlineEvidence", "DeadlineNotifier", "DeadlineObserver"]
+__all__ = [
+    "DeadlineActuator",
+    "DeadlineChannel",
+    "DeadlineEvidence",
+    "DeadlineNotifier",
+    "DeadlineObserver",
+    "SharedCall",
+]
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
@@ -59,6 +66,30 @@ class _Call(Generic[T]):
         if self.error is not None:
             raise self.error
         return self._result[0]
+
+
+class SharedCall(Generic[T]):
+    """A check that concurrent callers share, so that one which hangs holds only one thread."""
+
+    def __init__(self, clock: Clock, name: str, function: Callable[[], T], *, bound_s: float) -> None:
+        self._clock = clock
+        self._name = name
+        self._function = function
+        self._bound_s = bound_s
+        self._lock = Lock()
+        self._running: _Call[T] | None = None
+        self._deadline = 0.0  # monotonic
+
+    def result(self) -> T | None:
+        """Return None once the check has been running for `bound_s`."""
+        with self._lock:
+            running = self._running
+            if running is None or running.done.is_set():
+                running = _Call(self._name, self._function, lambda _: None)
+                running.start()
+                self._running, self._deadline = running, self._clock.monotonic() + self._bound_s
+            left_s = self._deadline - self._clock.monotonic()
+        return running.answer() if self._clock.wait(running.done, max(0.0, left_s)) else None
 
 
 class DeadlineActuator:

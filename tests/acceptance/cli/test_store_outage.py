@@ -1,8 +1,11 @@
 """A running plane loses its store, at default timings."""
 
 import os
+import re
 import signal
 
+import httpx2
+import psutil
 import pytest
 
 from tests.acceptance.cli.world import eventually
@@ -50,3 +53,38 @@ def test_a_stopped_postgresql(world, webhook):
         server.start_again()
         eventually(lambda: webhook.states("plane:store") == ["critical", "resolved"])
         eventually(lambda: len(world.pids("web")) == len(pids))
+
+
+def test_a_start_on_a_full_disk_names_the_folder_and_pages_once(small_disk, world, webhook):
+    world.data.symlink_to(small_disk)
+    plane, _ = start(world, webhook)
+    plane.process.terminate()
+    plane.process.wait(60)
+    fill(small_disk / "filler")
+    for words in (["up"], ["up"], ["db", "backup", "fleet.backup"]):
+        ran = world.run(*words)
+        assert ran.code == 1
+        assert re.search(r"the disk of \S*data is full", " ".join(ran.err.split())), ran.err
+    assert webhook.states("plane:store") == ["critical"]
+    (small_disk / "filler").unlink()
+    world.up(until="Try:")
+    eventually(lambda: webhook.states("plane:store") == ["critical", "resolved"])
+
+
+@pytest.mark.needs("postgresql")
+def test_a_hanging_postgresql_delays_neither_the_readiness_probe_nor_the_exit(world, webhook):
+    with cluster() as server:
+        plane, pids = start(world, webhook, FLEET_STORE_URL=server.url(server.database()))
+        (postmaster := psutil.Process(server.pid)).suspend()
+        processes = [postmaster, *postmaster.children()]
+        try:
+            for process in processes:
+                process.suspend()
+            for _ in range(4):
+                assert httpx2.get(f"{plane.url}/readyz", timeout=15, trust_env=False).status_code == 503
+            plane.process.terminate()
+            assert plane.process.wait(60) == 0
+            assert world.pids("web") == pids
+        finally:
+            for process in processes:
+                process.resume()

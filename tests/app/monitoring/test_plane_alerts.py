@@ -107,7 +107,7 @@ def test_a_filling_disk_warns_then_pages_and_marks_the_status(small_disk, site, 
     assert "disk is full" in page["cause"]
     assert "disk is full" in status["stale"]
     assert status["services"][0]["reason"].startswith("stale")
-    assert "store: the store is not writable" in site.plane.diagnosis.stalled()
+    assert "store: the store is not writable" in site.plane.diagnosis.readiness()[1]
     filler.unlink()
     assert run(site, 310, PASSES + CHECKS) == 3
     assert (webhook.states(DISK), webhook.states(STORE)) == (["warning", "resolved"], ["critical", "resolved"])

@@ -8,9 +8,7 @@ from starlette.testclient import TestClient
 
 from fleetwarden.web.transport.on_demand import OnDemand
 
-PLANE = SimpleNamespace(
-    fleet=SimpleNamespace(ready=lambda: False), diagnosis=SimpleNamespace(stalled=lambda: ["reconciler"])
-)
+PLANE = SimpleNamespace(diagnosis=SimpleNamespace(readiness=lambda: (False, ["reconciler"])))
 
 
 def test_only_a_request_other_than_a_probe_loads_the_application_and_a_failed_load_is_repeated():

@@ -10,6 +10,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import Literal, Protocol, TypeAlias, TypeVar
 
+from fleetwarden.adapters.deadlines import SharedCall
+from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.auth.rotation import OLD
 from fleetwarden.app.diagnostics.alerts import unmatched_alerts
@@ -45,6 +47,7 @@ INCIDENTS_MAX = 5
 QUEUE_WAITS_S = 120  # due work normally starts within a second or two
 STEPS_LOOKED_AT = 500
 LEASE_GRACE_S = 30
+READINESS_S = 4.0
 WAL_WARNING_BYTES = 64 << 20
 SKEW_WARNING_S, SKEW_ERROR_S = 2, 30
 EXPIRES_SOON_S = 3 * 86_400
@@ -289,6 +292,7 @@ class Diagnosis:
         store_failure: Callable[[], str] = str,
     ) -> None:
         self._store_failure = store_failure
+        self._readiness = SharedCall(SystemClock(), "readiness", self._check_readiness, bound_s=READINESS_S)
         self._further = further
         self._store = store
         self._clock = clock
@@ -314,7 +318,14 @@ class Diagnosis:
             stored = [store_unreachable(FleetError(failure)), *(each for each in stored if each.check != "store")]
         return plain([*stored, *found, *of_services])
 
-    def stalled(self) -> list[str]:
+    def readiness(self) -> tuple[bool, list[str]]:
+        """Return whether the plane serves, and what has stalled. A store that hangs does not delay the answer."""
+        return self._readiness.result() or (False, [f"store: the store gave no response within {READINESS_S:g} s"])
+
+    def _check_readiness(self) -> tuple[bool, list[str]]:
+        return self._health.evidence().ready, self._stalled()
+
+    def _stalled(self) -> list[str]:
         """List stalled components for the readiness probe, without service names or secrets. Never raises."""
         found = [*self._passes(), *self._held()]
         if self._store_failure():

@@ -598,10 +598,6 @@ class FleetViews:
         status = HealthStatus.DEGRADED if evidence.status is HealthStatus.HEALTHY else evidence.status
         return msgspec.structs.replace(evidence, status=status, dependencies={**evidence.dependencies, LOGS: logs})
 
-    def ready(self) -> bool:
-        """Whether this plane serves (readiness probe)."""
-        return self._dependencies.evidence().ready
-
 
 def _pending(tx: Tx) -> Sequence[ActionApproval]:
     return tx.approvals.in_state(ApprovalState.PENDING)

@@ -13,21 +13,32 @@ from threading import Thread
 
 import structlog
 
-from fleetwarden.app.context import ComponentContext
+from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, CRITICAL, Delivery, Fields, Line, retry_after
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.redaction import redact
+from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.notices import Channel, NotifySource
-from fleetwarden.ports.system import Notice
+from fleetwarden.ports.system import Clock, Notice
 
-__all__ = ["DirectAlert"]
+__all__ = ["AlertContext", "DirectAlert"]
 
 log = structlog.get_logger(__name__)
 NOTIFIER = "@notifier"  # the injected notifier; no target can have this name
 BACKOFF_MAX_S = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class AlertContext:
+    """`inline` sends on the caller's thread."""
+
+    settings: Settings
+    clock: Clock
+    configuration: ConfigurationSource
+    inline: bool
 
 
 @dataclass(slots=True)
@@ -46,7 +57,7 @@ class DirectAlert:
 
     def __init__(
         self,
-        parts: ComponentContext,
+        parts: AlertContext,
         routes: NotifySource,
         channel: Channel,
         notify: Callable[[Notice], bool],
@@ -94,6 +105,15 @@ class DirectAlert:
                 started += 1
         return started
 
+    def send_once(self, summary: str, cause: str) -> None:
+        """For a process that is about to exit: make one attempt for each target that has not been alerted."""
+        message = self._compose(self._severity, summary, cause, resolved=False)
+        for name in set(self._recipients()) - {NOTIFIER, *self._targets}:
+            self._attempt(name, message, progress := _Progress(message))
+            if not progress.done:
+                with suppress(OSError):  # so that the next start tries again
+                    (self._folder / f"{self._prefix}{name}").unlink()
+
     def _recipients(self) -> Collection[str]:
         """A page stands in for the incidents that cannot be opened, so it also takes their routes."""
         services = self._parts.configuration.current().last_good_fleet.services
@@ -120,7 +140,7 @@ class DirectAlert:
 
     def _start(self, name: str, message: Delivery, progress: _Progress) -> None:
         progress.sending = True
-        if not self._parts.by_hand:
+        if not self._parts.inline:
             with suppress(RuntimeError):  # no thread is left
                 Thread(target=self._attempt, args=(name, message, progress), name="direct-alert", daemon=True).start()
                 return

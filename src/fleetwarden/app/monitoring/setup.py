@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.monitoring.alert_rules import DiskRule, PassRule, StoreRule
 from fleetwarden.app.monitoring.clock_steps import StepNotifier, step_warning
-from fleetwarden.app.monitoring.direct_alert import DirectAlert
+from fleetwarden.app.monitoring.direct_alert import AlertContext, DirectAlert
 from fleetwarden.app.monitoring.heartbeat import send_heartbeat
 from fleetwarden.app.monitoring.store_probe import StoreProbe
 from fleetwarden.app.notifications.setup import Notifications
@@ -27,7 +27,8 @@ CHECK_INTERVAL_S = 5.0
 class SelfMonitoring(Component):
     def __init__(self, parts: ComponentContext, notifications: Notifications) -> None:
         host, folder = parts.settings.fleet_host, parts.settings.fleet_data_dir
-        alert = partial(DirectAlert, parts, notifications.file, notifications.channel, notifications.notifier.notify)
+        context = AlertContext(parts.settings, parts.clock, parts.configuration, inline=parts.by_hand)
+        alert = partial(DirectAlert, context, notifications.file, notifications.channel, notifications.notifier.notify)
         self._probe = StoreProbe(parts.clock, parts.store)
         self._store_rule = StoreRule(self._probe, alert(name="store", severity="critical"), host)
         self._pass_rule = PassRule(

@@ -16,6 +16,7 @@ from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.app.auth.identity import LOCAL_ADMIN, Caller, Role, local_admin, require
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.settings import Settings
+from fleetwarden.app.storage.full_disk import naming_a_full_disk
 from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.controllers.maintenance import epochs
 from fleetwarden.domain.actions import ActionDecision
@@ -103,7 +104,8 @@ class Storage:
 
     def back_up(self, file: Path) -> Item:
         """Write a backup; a plane may run.  Raises NotFound (no store), Conflict (`file` exists), StoreUnavailable."""
-        return _told(file, self._back_up(file))
+        with naming_a_full_disk(self._settings):
+            return _told(file, self._back_up(file))
 
     def _back_up(self, file: Path) -> Manifest:
         file = file.absolute()
@@ -278,7 +280,8 @@ class _Restored:
 
 def open_migrated(settings: Settings, clock: Clock) -> SqliteStore | PostgresqlStore:
     """Open the store for use.  An older schema is backed up and migrated; an outdated copy is frozen."""
-    store = Storage(settings, clock).open()[0]
+    with naming_a_full_disk(settings):
+        store = Storage(settings, clock).open()[0]
     try:
         HighWaterMark(settings).enforce(store)
     except BaseException:

@@ -15,6 +15,6 @@ def liveness() -> Response:
 
 
 def readiness(plane: ServedPlane) -> Response:
-    ready = plane.fleet.ready()
+    ready, stalled = plane.diagnosis.readiness()
     status = "ready" if ready else "not ready"
-    return answer({"status": status, "stalled": plane.diagnosis.stalled()}, 200 if ready else 503)
+    return answer({"status": status, "stalled": stalled}, 200 if ready else 503)

@@ -36,6 +36,7 @@ __all__ = ["PortOption", "run_plane", "up"]
 
 READY_WITHIN_S = 20.0  # for the screen only: what takes longer goes on becoming ready
 DRAIN_S = 30.0
+EXIT_S = DRAIN_S + 5  # after this, a store that hangs no longer delays the exit
 SERVER_END_S = 15.0
 POLL_S = 0.2
 DELIVERY_ROUNDS = 15  # of a second each, between two looks for failing messages
@@ -63,7 +64,8 @@ def up(
     """Run the control plane in the foreground."""
     _import_without_extras(uses_docker=source is not None)
     if source is not None:
-        from_labels.prepare(call, source)
+        with _paging_on_a_full_disk(call.settings):
+            from_labels.prepare(call, source)
     elif call.settings.generated:
         raise Misconfigured(
             f"there are no configuration files, and the last plane of {call.settings.fleet_data_dir} ran with --from",
@@ -99,15 +101,33 @@ def run_plane(call: Call, port: int | None) -> int:
     from fleetwarden.app.storage.data_dir import prepare_data_folder
 
     settings = _settings(call, port)
-    prepare_data_folder(settings)
-    sys.setswitchinterval(SWITCH_S)
-    start_logging(settings)
-    call.screen.may_go = True
+    with _paging_on_a_full_disk(settings):
+        prepare_data_folder(settings)
+        sys.setswitchinterval(SWITCH_S)
+        start_logging(settings)
+        call.screen.may_go = True
+        try:
+            with _Ending() as ending:
+                return _run(call, settings, ending)
+        finally:
+            stop_logging()
+
+
+@contextmanager
+def _paging_on_a_full_disk(settings: Settings) -> Iterator[None]:
+    from fleetwarden.app.storage.full_disk import DiskFull, naming_a_full_disk
+
     try:
-        with _Ending() as ending:
-            return _run(call, settings, ending)
-    finally:
-        stop_logging()
+        with naming_a_full_disk(settings):
+            yield
+    except DiskFull as error:
+        from fleetwarden.app.monitoring.failed_start import page_failed_start
+        from fleetwarden.app.offline import configuration_of
+        from fleetwarden.app.storage.data_dir import system_clock
+
+        with suppress(FleetError):  # the start's own error is the one to show
+            page_failed_start(settings, configuration_of(settings, system_clock()), error.message)
+        raise
 
 
 def _settings(call: Call, port: int | None) -> Settings:
@@ -121,22 +141,35 @@ def _settings(call: Call, port: int | None) -> Settings:
 
 
 class _Ending:
-    """Signal handling: the first signal requests a drain, and the second forces an exit."""
+    """Signal handling: the first signal requests a drain, and the second or a deadline forces an exit."""
 
     def __init__(self) -> None:
         self.wanted = Event()
         self.reread = Event()
+        self.drained = True  # else threads are left that the interpreter would wait for
+        self._over = Event()
         self._before: dict[int, Any] = {}
 
     def __enter__(self) -> Self:
         for number in (signal.SIGINT, signal.SIGTERM):
             self._before[number] = signal.signal(number, self._end)
         self._before[signal.SIGHUP] = signal.signal(signal.SIGHUP, lambda *_: self.reread.set())
+        Thread(target=self._exit_at_deadline, name="exit-deadline", daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._before.items():
             signal.signal(number, handler)
+        if self.drained:
+            self._over.set()
+        self.wanted.set()
+
+    def _exit_at_deadline(self) -> None:
+        self.wanted.wait()
+        if not self._over.wait(EXIT_S):
+            with suppress(OSError):
+                os.write(2, b"! stopped without waiting any longer; what was in flight is settled at the next start\n")
+            os._exit(0)
 
     def _end(self, number: int, _: FrameType | None) -> None:
         if self.wanted.is_set() and number == signal.SIGINT:
@@ -184,11 +217,11 @@ def _run(call: Call, settings: Settings, ending: _Ending) -> int:
             call.progress("")  # behind the ^C of a terminal
             call.progress("stopping: actions in progress may finish (press Ctrl-C again to skip the wait)")
     finally:
-        drained = plane.stop(DRAIN_S)
+        ending.drained = plane.stop(DRAIN_S)
         announcement.release()
     if serving.error is not None:
         raise serving.error
-    if not drained:
+    if not ending.drained:
         call.progress("! an action was still in progress; its outcome is settled at the next start", tone="warn")
     return left
 
