@@ -146,12 +146,12 @@ def test_status_doctor_and_one_message_name_a_step(site, host, step_s, words):
         site.restart()
     notices = site.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
     assert sum(words in each.summary for each in notices) == 1
-    assert words in str(site.plane.remedies.monitoring.warnings())
+    assert words in str(site.plane.components.monitoring.warnings())
     findings = [each for each in examine_store(site.plane.store, host) if each.check == "clock"]
     assert [(each.level, words in each.told) for each in findings] == [("ok", False), ("warning", True)]
     host.advance(24 * HOUR)
     now(site.plane.store)
-    assert site.plane.remedies.monitoring.warnings() == []
+    assert site.plane.components.monitoring.warnings() == []
 
 
 def test_a_start_time_stays_in_the_past_when_the_clock_repeats_it(site, host):
