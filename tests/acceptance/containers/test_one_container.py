@@ -32,6 +32,7 @@ LABELS = {
     "worker": UPDATED,
     "nginx": {"fleetwarden.heal": "true"},
 }
+SHOP = [f"shop-{name}" for name in LABELS]
 PATIENCE_S = 400
 
 
@@ -75,6 +76,11 @@ class Host:
     def items(self, *words):
         return json.loads(self.run(*words, "--json"))["items"]
 
+    def succeeded(self, kind):
+        return {
+            each["target"] for each in self.items("actions", "list", "--kind", kind) if each["state"] == "succeeded"
+        }
+
     def log(self):
         return " ".join(self.rig.shell(["docker logs fleetwarden 2>&1"], "/").split())
 
@@ -87,6 +93,11 @@ class Host:
             assert time.monotonic() < end, f"{self.log()}\n{self.messages()}\n{self.run('updates')}"
             time.sleep(1)
         return found
+
+
+def is_about(message, version):
+    """Whether a message of at least normal priority names a version of the shop."""
+    return message.get("priority", 3) >= 3 and "shop-w" in message["title"] and version in message["title"]
 
 
 def start_wiki(rig, folder):
@@ -132,23 +143,25 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         host.start()
         shop.client = stack.enter_context(closing(Client(shop.port)))
 
-        host.until(lambda: f"lacks the mount {tmp_path}/wiki:{tmp_path}/wiki:ro" in host.log())
-        assert "Heals unasked: shop-db, shop-nginx, shop-web " in host.log()
-        assert "Updates unasked: shop-web, shop-worker Only notifies of updates: shop-db" in host.log()
-        assert "Updates after an approval, as the warnings explain: wiki-wiki" in host.log()
-        assert "lacks the mount" in host.run("doctor")
+        missing_mount = f"{tmp_path}/wiki:{tmp_path}/wiki:ro"
+        host.until(lambda: missing_mount in host.log())
+        assert missing_mount in " ".join(host.run("doctor").split())
+        assert [name for name in (*SHOP, "wiki-wiki") if name not in host.log()] == []
+        host.until(lambda: {each["service"] for each in host.items("updates")} == {*SHOP, "wiki-wiki"} - {"shop-nginx"})
 
         hung = rig.started("shop-web-1")
         [pid] = rig.inspect(".State.Pid", "shop-web-1")
         rig.docker("run", "--rm", "--pid=host", IMAGE, "kill", "-STOP", pid)
         host.until(lambda: rig.started("shop-web-1") != hung and shop.serves(first))
-        host.until(lambda: re.search(r"restart.* shop-web", host.messages()))
+        host.until(lambda: host.succeeded("restart_service") == {"shop-web"})
 
         broken, good = releases_of([("crash_at_boot", ""), ("short_migration", "")])
+        told = len(host.ntfy.messages("oncall"))
         shop.publish(broken)
         host.run("updates", "check")
         host.until(lambda: "failed" in {each["state"] for each in host.items("updates")} and shop.serves(first))
-        host.until(lambda: re.search(r"shop-w\w+ \S+ failed", host.messages()))
+        [failed] = {each["after"] for each in json.loads(host.run("updates", "list", "--json"))["recent"]}
+        host.until(lambda: any(is_about(each, failed) for each in host.ntfy.messages("oncall")[told:]))
 
         rig.shell([f"docker tag {NEXT_IMAGE} {wiki}", f"docker push {wiki}", f"docker tag {IMAGE} {wiki}"], "/")
         shop.publish(good)
@@ -158,6 +171,9 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         )
         host.until(lambda: shop.serves(good))
         host.until(lambda: "VERSION=2" in rig.shell(["docker exec wiki-wiki-1 env || :"], "/"))
+        host.until(lambda: host.succeeded("deploy_service") == {"shop-web", "shop-worker", "wiki-wiki"})
+        deploys = host.items("actions", "list", "--kind", "deploy_service")
+        assert {each["target"] for each in deploys if each["approval_id"]} == {"wiki-wiki"}
 
         before, fingerprint = host.items("executions"), re.search(r"fingerprint (\S+)", host.log())[1]
         version = host.checkout / "src/fleetwarden/__init__.py"
