@@ -294,6 +294,7 @@ class Service(Record):
     # What follows is layered on at run time, never declared: see `domain.reconciliation.overrides`.
     override: str = ""  # id of the active override
     declared_replicas: int | None = None  # the count underneath an override or held drift
+    declared_state: DesiredState | None = None  # likewise for `desired`
     count_wish: Wish | None = None  # origin of a pinned count, which takes precedence over autoscaling
     state_wish: Wish | None = None
     placed: bool = False  # its host comes from a stored placement, not the files

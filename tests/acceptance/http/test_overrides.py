@@ -7,7 +7,7 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, ScalingBlock
-from fleetwarden.testing import a_service
+from fleetwarden.testing import a_fleet, a_service
 from tests.acceptance.http.world import World
 
 
@@ -233,3 +233,43 @@ def test_history_is_one_timeline_of_everything_page_by_page(free):
     assert paged == whole["items"]
     assert free.client().get("/services/api/history").json()["items"] == []
     assert free.client().get("/services/web/history", params={"cursor": "Z9"}).status_code == 400
+
+
+def act(world, kind, name="web"):
+    asked = world.client().post("/actions", json={"kind": f"{kind}_service", "target": name, "reason": "by hand"})
+    assert asked.status_code < 300, asked.text
+    world.work()
+    later(world)
+
+
+def declare(world, *services):
+    world.configuration.declare(fleet=a_fleet(*services))
+    later(world)
+    later(world)
+
+
+def test_a_start_ends_the_override_of_a_stop_so_that_the_files_apply_again(free):
+    act(free, "stop")
+    assert service(free)["overrides"]["state"] == "stopped"
+    act(free, "start")
+    assert (service(free)["overrides"], len(free.substrate.instances("web"))) == (None, 2)
+    assert "override" not in service(free)["reason"] + service(free)["desired"]["source"]
+    declare(free, a_service("web", replicas=2, desired=DesiredState.STOPPED))
+    assert free.called()[-1] == "stop_service web"
+
+
+def test_a_start_keeps_a_count_that_was_pinned_before_the_stop(free):
+    put(free, replicas=3)
+    later(free)
+    act(free, "stop")
+    act(free, "start")
+    kept = service(free)["overrides"]
+    assert (kept["replicas"], kept["state"], len(free.substrate.instances("web"))) == (3, None, 3)
+
+
+def test_a_start_against_the_files_is_pinned_until_a_stop(free):
+    declare(free, a_service("web", replicas=2, desired=DesiredState.STOPPED))
+    act(free, "start")
+    assert "running, as override O-1" in service(free)["reason"]
+    act(free, "stop")
+    assert service(free)["overrides"] is None

@@ -154,7 +154,7 @@ def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World
     said = propose(free, "start_service").json()
     free.work()
     [held] = free.plane.store.read(lambda tx: tx.service_overrides.standing())
-    assert (held.state, held.replicas) == ("running", 3)
+    assert (held.state, held.replicas) == (None, 3)
     assert free.called()[-1] == "start_service web", said
 
 

@@ -1,12 +1,13 @@
 """Pin a manual stop, start or scale as an override, and as an intent revision if the service is autoscaled.
 
 Without the override, the next pass would revert the change.  It is written in commit 1, never for a dry run, and lasts
-until it is cleared.  Its revision supersedes waiting intents; an action that is already running finishes first.
+until it is cleared, or until a start or stop returns the service to its declared state.  Its revision supersedes
+waiting intents; an action that is already running finishes first.
 """
 
 from __future__ import annotations
 
-from fleetwarden.controllers.state.desired import resolve_drift
+from fleetwarden.controllers.state.desired import end_drift, resolve_drift
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
@@ -14,7 +15,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, ScaleIntent, 
 from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.reconciliation.overrides import Override
+from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState, Override
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
@@ -72,12 +73,19 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
     if not may_pin(request):
         return None
     count, state = _values_to_pin(request, service)
-    if count is None and state is None:
+    returns = request.kind != Kind.SCALE and state is None and service.state_wish is not None
+    if count is None and state is None and not returns:
         return None
     before = next(iter(tx.service_overrides.standing([request.target])), None)
     if before is not None and before.until is None:
         count = before.replicas if count is None else count
-        state = before.state if state is None else state
+        state = before.state if request.kind == Kind.SCALE else state
+    if returns:
+        _end_stop_by_others(tx, request)
+    if count is None and state is None:
+        if before is not None and before.state is not None:
+            _clear(tx, before, request)
+        return None
     override = tx.service_overrides.put(
         OverrideDraft(
             service=request.target, replicas=count, state=state, reason=request.reason, by=request.requested_by
@@ -97,22 +105,36 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
     return override
 
 
+def _end_stop_by_others(tx: Tx, request: ActionRequest) -> None:
+    for change in tx.foreign.standing([request.target]):
+        if change.field is ForeignField.STATE:
+            end_drift(tx, change, ForeignState.REPLACED, by=request.requested_by, note=request.kind)
+
+
+def _clear(tx: Tx, override: Override, request: ActionRequest) -> None:
+    tx.service_overrides.end(override.seq, how="cleared", by=request.requested_by)
+    tx.journal.write(
+        topic="override",
+        actor=request.requested_by,
+        subject=request.target,
+        summary=f"{request.kind} {request.target} of {request.requested_by} returns it to its declared state, "
+        f"which ends override {override.id}",
+        detail={"override": override.id, "how": "cleared", "reason": request.reason},
+    )
+
+
 def _values_to_pin(request: ActionRequest, service: Service) -> tuple[int | None, DesiredState | None]:
     """Return the count and state to pin, each None if not needed."""
     replicas = request.params.get("replicas")
     count = replicas if type(replicas) is int else None
     if request.kind == Kind.SCALE:
         return count, None
+    wanted = DesiredState.STOPPED if request.kind == Kind.STOP else DesiredState.RUNNING
+    state = None if wanted is (service.declared_state or service.desired) else wanted
     if request.kind == Kind.STOP:
-        return None, DesiredState.STOPPED
-    if request.kind == Kind.START:
-        as_declared = service.desired is DesiredState.RUNNING and service.state_wish is None
-        restored = service.count_as_found and count == request.evidence.facts.get("stopped_from")
-        return (
-            None if count == service.replicas or restored else count,
-            None if as_declared else DesiredState.RUNNING,
-        )
-    return None, None
+        return None, state
+    restored = service.count_as_found and count == request.evidence.facts.get("stopped_from")
+    return None if count == service.replicas or restored else count, state
 
 
 def describe_pin(request: ActionRequest) -> str:

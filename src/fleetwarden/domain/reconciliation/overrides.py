@@ -146,6 +146,7 @@ class Change(Record):
 def layered(service: Service, override: Override | None, changes: Sequence[ForeignChange]) -> Service:
     """Apply the override and the active drift `changes` (oldest first) to the service."""
     new: dict[str, Any] = {"declared_replicas": service.replicas} if service.declared_replicas is None else {}
+    new["declared_state"] = service.declared_state or service.desired
     sources = [service.source] if service.source else []
     if override is not None and override.is_minimum:
         new |= {"override": override.id, **_raised_to_minimum(service, override)}
@@ -157,7 +158,7 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
             new |= {"replicas": override.replicas, "count_wish": origin}
         if override.state is not None:
             new |= {"desired": override.state, "state_wish": origin}
-        sources.append(origin.words)
+        sources.append(origin.words if override.replicas is not None else f"state from {origin.words}")
     for change in changes:
         new |= _set_by(change, follows_load=service.scaling is not None and "count_wish" not in new)
         sources.append(f"{change.field} {'adopted' if change.status is ForeignState.ADOPTED else 'held'} ({change.id})")

@@ -307,8 +307,15 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
             return NoAction(code="older_definition", reason=older)
         reason = "it was started as it last ran, without the edited definition"
         return PlannedAction(kind=Kind.RESTART, params={DEFINITION: edited}, reason=reason)
+    return _in_sync(service)
+
+
+def _in_sync(service: Service) -> NoAction:
     origin = service.count_wish or service.state_wish
-    return _AS_DECLARED if origin is None and not service.held else _settled(service, "as_declared", "", origin)
+    if origin is None and not service.held:
+        return _AS_DECLARED
+    # An override of the state alone has not set the count.
+    return _settled(service, "as_declared", "" if service.count_wish else "running", origin)
 
 
 def _settled(service: Service, code: str, what: str, wish: Wish | None) -> NoAction:

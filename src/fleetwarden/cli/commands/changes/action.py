@@ -68,7 +68,8 @@ def propose(
 ) -> None:
     """Submit an action to the policy.
 
-    A stop or scale sets an override, which lasts until cleared. A rollback defaults to the stable version.
+    A stop sets an override until the next start, and a scale one until it is cleared. A rollback defaults to the
+    stable version.
     """
     ours = SHORT.get(kind, kind) in SHORT.values()
     if own and ours:
