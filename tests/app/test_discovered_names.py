@@ -4,6 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from fleetwarden.app.assembly.substrates import Substrates
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.config import selection
 from fleetwarden.app.config.discover import Discovered
@@ -200,3 +201,27 @@ def test_an_engine_is_listed_after_a_change_when_that_has_settled_and_every_five
     site.engines["h1", "a"] = {"web": "settled"}
     assert containers_after(60, unchanged_s=63) == {"heard"}
     assert containers_after(10, unchanged_s=73) == {"settled"}
+
+
+@pytest.mark.needs("postgresql")
+def test_a_plane_leaves_the_images_and_snapshots_of_another_hosts_namesake_alone(shared, monkeypatch):
+    asked = []
+
+    def note(_substrates, service):
+        asked.append(service.host)
+        return iter(())
+
+    for method in ("image_changes", "expired_images", "snapshot_keeper"):
+        monkeypatch.setattr(Substrates, method, note)
+    shared.engines = {(host, "a"): {"web": "twin-web-1"} for host in ("h1", "h2")}
+    shared.start("h1")
+    plane = shared.start("h2")
+    eventually(lambda: plane.configuration.refresh() or len(names(plane)) == 2)
+    parts = plane.components.updates._parts
+    services = plane.configuration.current().fleet.services.values()
+    assert sorted(service.host for service in services) == ["h1", "h2"]
+    for service in services:
+        list(parts.image_changes(service))
+        list(parts.expired_images(service))
+        parts.snapshot_keeper(service)
+    assert asked == ["h2"] * 3

@@ -25,10 +25,12 @@ from fleetwarden.adapters.system import SystemClock, SystemIds, trim_heap
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
 from fleetwarden.app.actions.proposals import ProposalOperations
+from fleetwarden.app.actions.rulings import RulingExplainer
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.assembly.observe_only import OBSERVATION, ObserveOnlyMode
 from fleetwarden.app.assembly.options import executor_limits, fleet_id, least_workers, plane_facts, restore_last_good
+from fleetwarden.app.assembly.own_engines import OwnEngines
 from fleetwarden.app.auth import initial_token
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller
@@ -64,6 +66,7 @@ from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
+from fleetwarden.app.storage.revocations import TokenRecord
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.approvals import WORK_KIND as APPROVED_ACTION
 from fleetwarden.controllers.approvals import ApprovalService
@@ -435,6 +438,7 @@ class Plane:
         self.worker = Worker(self.store, handlers, holder=self.holder, lease_s=self.settings.fleet_lease_ttl_s * 4)
 
     def _context(self, trigger: ReconcileTrigger) -> ComponentContext:
+        engines = OwnEngines(self._substrates, self._is_here)
         return ComponentContext(
             settings=self.settings,
             clock=self._time,
@@ -458,9 +462,9 @@ class Plane:
             push=trigger,
             captures=self._capturing,
             reconciler_lease=self._reconciler_lease,
-            image_changes=self._substrates.image_changes,
-            expired_images=self._substrates.expired_images,
-            snapshot_keeper=self._substrates.snapshot_keeper,
+            image_changes=engines.image_changes,
+            expired_images=engines.expired_images,
+            snapshot_keeper=engines.snapshot_keeper,
         )
 
     def _reconciler_lease(self) -> LeaseFence | None:
@@ -474,8 +478,10 @@ class Plane:
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """Return why no actuator here can execute the request, or None. Services on other hosts are not checked."""
-        elsewhere = self.neighbours is not None and not self.neighbours.configuration.is_here(service)
-        return None if elsewhere else self.executor.refusal(request, service)
+        return self.executor.refusal(request, service) if self._is_here(service) else None
+
+    def _is_here(self, service: Service) -> bool:
+        return self.neighbours is None or self.neighbours.configuration.is_here(service)
 
     def _subscriptions(self) -> list[Subscription]:
         """Return all periodic passes of the plane."""
@@ -551,6 +557,10 @@ class Plane:
         if sealed := self.sealer.run(fence):
             self._mark_progress()
         return sealed
+
+    def _record_tokens(self) -> None:
+        if self._mark is not None:  # otherwise the store was injected, and has no data folder
+            TokenRecord(self.settings).update(self.store)
 
     def _mark_progress(self) -> None:
         if self._mark is not None:
@@ -698,6 +708,7 @@ class Plane:
             lambda: self.configuration.current().fleet,
             CommandGate(self.store, self.configuration),
             self.configuration,
+            self._record_tokens,
         )
         self.approving = ApprovalOperations(
             self.desk, self.store, self.sso.membership.withdraw_unconfirmed_votes, self.sso.person_named
@@ -726,13 +737,16 @@ class Plane:
         self.public_url = str(settings.fleet_public_url or "")
         self.versions = VersionViews(self.store, self.configuration, self.fleet)
         self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours)
+        self.rulings = RulingExplainer(
+            self.store, self.configuration, self.sightings, self.proposing, self.deferrals, acting=self.acting
+        )
         self.explaining = Explainer(self.store, self.configuration, self.fleet, self.reconciler)
 
     def _stops_here(self, service: Service) -> bool:
         """Whether `down --services` covers the service. The owner of another shard would start it again."""
         if service.host is None:
             return self.reconciler.covers(service.name)
-        return self.neighbours is None or self.neighbours.configuration.is_here(service)
+        return self._is_here(service)
 
     def authenticate(self, secret: str) -> Caller:
         """The caller behind a stored token or a CI job's.  Raises Unauthenticated, Retryable."""

@@ -13,6 +13,7 @@ from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
+from fleetwarden.app.storage.revocations import TokenRecord
 from fleetwarden.app.updates.operations import UpdateOperations
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -59,7 +60,12 @@ class Offline:
         self.updates = UpdateOperations(self.store)
         self.ledger = LedgerExport(self.store, CheckpointFile(settings.fleet_data_dir))
         self.administration = Administration(
-            self.store, recovery, configuration.freeze_file, lambda: configuration.current().fleet
+            self.store,
+            recovery,
+            configuration.freeze_file,
+            lambda: configuration.current().fleet,
+            configuration=configuration,
+            record_tokens=lambda: TokenRecord(settings).update(self.store),
         )
 
     def close(self) -> None:

@@ -250,7 +250,7 @@ def override(row: StoredOverride) -> core.Override:
     }
 
 
-def token(row: StoredToken) -> core.Token:
+def token(row: StoredToken, *, suspended: bool = False) -> core.Token:
     return {
         "id": row.name,
         "at": rfc3339(row.created_at),
@@ -260,6 +260,7 @@ def token(row: StoredToken) -> core.Token:
         "teams": list(row.teams),
         "expires_at": rfc3339(row.expires_at),
         "revoked_at": rfc3339(row.revoked_at),
+        "suspended": suspended and row.revoked_at is None,
     }
 
 

@@ -48,8 +48,8 @@ class Backend(Protocol):
     def freeze(self, *, reason: str, for_s: float | None, scope: str, value: str) -> Item:
         """`scope` is all, group, kind or service; `value` names which ("" for all)."""
 
-    def thaw(self, *, reason: str, scope: str, value: str) -> Item:
-        """Lift freezes. `scope` "" lifts all that commands created; `all` lifts the fleet-wide one."""
+    def thaw(self, *, reason: str, scope: str, value: str, freeze_id: str = "") -> Item:
+        """Lift one freeze by its id, or the caller's own of a scope (`all` is the fleet), or else every freeze."""
 
     def unknown(self) -> Item:
         """Actions whose outcome is unknown, as a list."""
@@ -63,6 +63,8 @@ class Backend(Protocol):
     def rotate_token(self, name: str, *, overlap_s: float, for_s: float | None) -> Item: ...
 
     def revoke_token(self, name: str) -> Item: ...
+
+    def confirm_tokens(self, names: list[str] | None) -> Item: ...
 
     def tokens(self) -> Item: ...
 
@@ -116,10 +118,11 @@ class RemoteBackend:
     def freeze(self, *, reason: str, for_s: float | None, scope: str, value: str) -> Item:
         return self._post("/freeze", {"on": True, "reason": reason, "for_s": for_s, **_named(scope, value)})
 
-    def thaw(self, *, reason: str, scope: str, value: str) -> Item:
-        return self._post(
-            "/freeze", {"on": False, "reason": reason, **(_named(scope, value) if scope else {"all": True})}
-        )
+    def thaw(self, *, reason: str, scope: str, value: str, freeze_id: str = "") -> Item:
+        if freeze_id:
+            return self._post("/freeze", {"on": False, "reason": reason, "id": freeze_id})
+        which = _named(scope, value) if scope else {"all": True}
+        return self._post("/freeze", {"on": False, "reason": reason, **which})
 
     def unknown(self) -> Item:
         return self._get("/recover")
@@ -138,6 +141,9 @@ class RemoteBackend:
 
     def revoke_token(self, name: str) -> Item:
         return cast("Item", self._client.delete(f"/tokens/{quoted(name)}"))
+
+    def confirm_tokens(self, names: list[str] | None) -> Item:
+        return self._post("/token-confirmations", {"names": names})
 
     def tokens(self) -> Item:
         return self._get("/tokens")
@@ -211,8 +217,10 @@ class LocalBackend:
         frozen = self._administration.freeze(self._caller, reason=reason, for_s=for_s, scope=scope, value=value)
         return dict(frozen)
 
-    def thaw(self, *, reason: str, scope: str, value: str) -> Item:
-        return dict(self._administration.thaw(self._caller, reason=reason, scope=scope, value=value))
+    def thaw(self, *, reason: str, scope: str, value: str, freeze_id: str = "") -> Item:
+        return dict(
+            self._administration.thaw(self._caller, reason=reason, scope=scope, value=value, freeze_id=freeze_id)
+        )
 
     def unknown(self) -> Item:
         return dict(self._administration.unknown(self._caller))
@@ -234,6 +242,9 @@ class LocalBackend:
 
     def revoke_token(self, name: str) -> Item:
         return dict(self._administration.revoke_token(self._caller, name))
+
+    def confirm_tokens(self, names: list[str] | None) -> Item:
+        return dict(self._administration.confirm_tokens(self._caller, names))
 
     def tokens(self) -> Item:
         return dict(self._administration.tokens(self._caller))

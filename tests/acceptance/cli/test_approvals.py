@@ -96,7 +96,7 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     off = world.run("freeze", "off")
     assert (off.code, off.lines[0]) == (0, "The whole fleet is not frozen; parts of it are:"), off
     assert off.lines[-2:] == [
-        "lift it:  fleetwarden freeze off --kind deploy_service",
+        "lift it:  fleetwarden freeze off F-2",
         "lift all:  fleetwarden freeze off --all",
     ]
     both = world.run("freeze", "off", "--all", "--kind", "deploy_service")

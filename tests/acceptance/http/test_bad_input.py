@@ -46,7 +46,7 @@ BODIES = {
     "a time for a thaw": b'{"on": false, "for_s": 60}',
     "a reason that is too long": b'{"on": true, "reason": "' + b"x" * 2001 + b'"}',
     "two scopes": b'{"on": true, "kind": "restart_service", "service": "web"}',
-    "a kind that is none": b'{"on": true, "kind": "restart"}',
+    "a kind that is none": b'{"on": true, "kind": "reboot"}',
 }
 
 

@@ -206,7 +206,7 @@ def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(worl
     assert "nothing acts" not in Seen(browser.page()).text
     browser.send("/page/freeze", on="yes")
     browser.send("/page/freeze", on="no")
-    assert "The freeze is lifted. Still frozen: service web." in browser.message()
+    assert "The freeze is lifted. Still frozen: service web by admin-person." in browser.message()
     left = world.client().get("/freeze").json()["freezes"]
     assert [(one["scope"], one["value"]) for one in left] == [("service", "web")]
 

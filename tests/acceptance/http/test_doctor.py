@@ -61,7 +61,7 @@ def test_each_freeze_is_shown_with_the_command_that_lifts_it(world: World) -> No
     for scope in ({}, {"service": "web"}):
         world.client().post("/freeze", json={"on": True, **scope})
     hints = {one["hint"] for one in world.client().get("/doctor").json()["findings"] if one["check"] == "freeze"}
-    assert hints == {"fleetwarden freeze off", "fleetwarden freeze off --service web"}
+    assert hints == {"fleetwarden freeze off F-1", "fleetwarden freeze off F-2"}
 
 
 def test_a_restored_store_is_distinguished_from_a_freeze(world: World) -> None:

@@ -9,6 +9,8 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import Mode
+from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.policy.engine import read_policy
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from tests.acceptance.http.world import World
 
@@ -299,7 +301,7 @@ def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: World) -
             assert result(world, said, ok=False, detail="no").json()["state"] == "failed"
 
 
-def test_a_custom_kind_can_be_frozen_before_its_first_request(free: World) -> None:
+def test_a_custom_kind_can_be_frozen_once_the_ledger_or_a_rule_knows_it(free: World) -> None:
     said, other = ask(free).json(), ask(free, "model-8", kind="restart_pods").json()
     frozen = free.client(OPERATOR).post("/freeze", json={"on": True, "kind": "merge_promotion", "reason": "incident"})
     assert [(one["scope"], one["value"]) for one in frozen.json()["freezes"]] == [("kind", "merge_promotion")]
@@ -308,7 +310,11 @@ def test_a_custom_kind_can_be_frozen_before_its_first_request(free: World) -> No
     assert claim(free, other).status_code == 200
     free.client(OPERATOR).post("/freeze", json={"on": False, "kind": "merge_promotion"})
     assert claim(free, said).status_code == 200
-    for kind, status in (("never_seen:yet", 200), ("restart_pods", 200), ("restart_servce", 400), ("a b", 400)):
+    rules = [{"kind": "purge_*", "tier": "auto"}, {"kind": "*", "tier": "auto"}]
+    free.configuration.declare(
+        policy=read_policy(located({"version": 1, "rules": rules}, "policy.yml"), text_digest="test")
+    )
+    for kind, status in (("never_seen:yet", 400), ("purge_cache", 200), ("restart_pods", 200), ("a b", 400)):
         told = free.client(OPERATOR).post("/freeze", json={"on": True, "kind": kind})
         assert told.status_code == status, (kind, told.text)
 

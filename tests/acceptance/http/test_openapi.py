@@ -36,6 +36,8 @@ def api(served: World) -> Any:
 
 LOOSE = {
     ("put", "/policy/overrides/{id}"),  # a rule's own grammar is the policy file's; the document says: an object
+    ("post", "/policy/explain"),  # the grammar of `params` is that of the kind; the document says: an object
+    ("post", "/freeze"),  # a kind is one that the plane knows, which the document cannot say
     ("get", "/signals"),  # a cursor is one that was given, which the document cannot say
     ("get", "/approvals"),  # `state` and `status` may not contradict each other, which the document cannot say
 }

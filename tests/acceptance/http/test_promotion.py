@@ -99,7 +99,7 @@ def test_a_freeze_blocks_approved_actions(world: World, pipeline: Pipeline) -> N
     held = ask(one)
     assert (held.state, pipeline.made) == (MergeState.WAITING, [])
     assert "an incident" in held.reason
-    world.client().post("/freeze", json={"on": False, "reason": "over"})
+    world.client().post("/freeze", json={"on": False, "all": True, "reason": "over"})
     assert ask(one).merged
 
 
@@ -112,7 +112,7 @@ def test_a_request_made_during_a_freeze_waits_for_its_end(world: World, pipeline
     assert "an incident" in asked.reason
     denied = [row["verdict"] for row in world.client().get("/decisions").json()["items"]]
     assert denied == ["deny"], "asking again during the freeze decides nothing anew"
-    world.client().post("/freeze", json={"on": False, "reason": "over"})
+    world.client().post("/freeze", json={"on": False, "all": True, "reason": "over"})
     assert (ask(one).state, ask(one).state, pipeline.made) == (MergeState.MERGED, MergeState.MERGED, ["model-7"])
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     assert ask(one, "9f").state is MergeState.BLOCKED, "what policy forbids is no hold that ends"

@@ -157,7 +157,7 @@ def test_lifting_one_scope_leaves_the_others(two: World) -> None:
     [
         ({"group": "frnt"}, 404),
         ({"service": "nowhere"}, 404),
-        ({"kind": "restart"}, 400),
+        ({"kind": "reboot"}, 400),
         ({"group": "front", "service": "web"}, 400),
         ({"group": ""}, 400),
     ],

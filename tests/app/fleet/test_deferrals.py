@@ -68,7 +68,7 @@ def test_the_remedy_of_a_freeze_does_not_depend_on_its_reason(world):
     world.fake.crash("db", 0)
     world.round()
     block = world.plane.fleet.service(local_admin(), "db")["block"]
-    assert (block["cause"], block["command"]) == ("freeze", "fleetwarden freeze off")
+    assert (block["cause"], block["command"]) == ("freeze", "fleetwarden freeze off F-1")
     assert world.plane.explaining.explain(local_admin(), "db")["block"] == block
     assert [step["block"] for step in world.plane.planning.plan(local_admin())["steps"]] == [block]
 

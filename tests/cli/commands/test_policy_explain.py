@@ -91,7 +91,7 @@ def test_the_output_names_file_line_limits_and_other_rules(shell: Shell, folder:
     assert "   rate_limit max 2, window_s 1800 (fleet/policy.yml:3)" in lines
     assert "   decides: the most specific rule in the policy file that matches" in lines
     assert any(line.startswith("   as the only rule: stricter, denied by fleet/policy.yml:5") for line in lines)
-    assert lines[-1].startswith("Files only:")
+    assert lines[-1].startswith("No plane answers")
 
 
 @pytest.mark.parametrize(

@@ -283,7 +283,9 @@ class Sequence:
             return
         scope, value = self.rng.choice([("", ""), *sorted(self.freezes)])
         lifted = {(scope, value)} if scope else set(self.freezes)
-        passed = self.passes(caller, self.plane.administration.thaw, scope=scope, value=value)
+        standing = self.plane.store.read(lambda tx: tx.freezes.active())
+        ids = [f"F-{each.seq}" for each in standing if (each.scope, each.value) == (scope, value)] or [""]
+        passed = all(self.passes(caller, self.plane.administration.thaw, freeze_id=each) for each in ids)
         if self.judge(caller, "lift_freeze", {name for each in lifted for name in covered(*each)}, passed):
             self.freezes -= lifted
             self.audit()

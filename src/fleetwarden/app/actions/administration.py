@@ -6,10 +6,11 @@ entry that records who and why.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.app import serializers
 from fleetwarden.app.actions.freezes import FreezeOperations
+from fleetwarden.app.auth import suspension
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import (
     Caller,
@@ -25,7 +26,7 @@ from fleetwarden.app.auth.sso.people import signed_in_as
 from fleetwarden.app.responses import core
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.state.votes import withdraw_votes_of
-from fleetwarden.domain.errors import Conflict, Misconfigured, Problem
+from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id
 from fleetwarden.domain.lifecycles import OutboxState
@@ -44,7 +45,7 @@ TOKEN_FOR_MAX_S = 3660 * 86_400
 
 
 class Administration(FreezeOperations):
-    """Changes to the plane's own state, freezes included."""
+    """Changes to the plane's own state, freezes included. `record_tokens` is called after a change of tokens."""
 
     def __init__(
         self,
@@ -54,8 +55,11 @@ class Administration(FreezeOperations):
         fleet: Callable[[], Fleet] | None = None,
         rules: CommandGate | None = None,
         configuration: ConfigurationSource | None = None,
+        record_tokens: Callable[[], None] = lambda: None,
     ) -> None:
-        super().__init__(store, freeze_file, fleet, rules)
+        policy_rules = tuple if configuration is None else lambda: configuration.current().policy.rules
+        super().__init__(store, freeze_file, fleet, rules, policy_rules)
+        self._record_tokens = record_tokens
         self._configuration = configuration
         self._recovery = recovery
 
@@ -174,11 +178,15 @@ class Administration(FreezeOperations):
             )
             return serializers.token(created)
 
-        return {**self._store.transact("create_token", run), "secret": secret}
+        made = self._store.transact("create_token", run)
+        self._record_tokens()
+        return {**made, "secret": secret}
 
     def rotate_token(self, caller: Caller, name: str, *, overlap_s: float, for_s: float | None) -> serializers.Item:
         """A new secret for a token, see `rotation.rotate`."""
-        return rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
+        rotated = rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
+        self._record_tokens()
+        return rotated
 
     def revoke_token(self, caller: Caller, name: str) -> core.Token:
         """Revoke a token and any overlapping secret, and withdraw its votes on open approvals.
@@ -191,7 +199,7 @@ class Administration(FreezeOperations):
             tx.lock_admission(exclusive=True)
             tokens = tx.tokens.all()
             names = [name, *overlapping(tokens, name, tx.now())]
-            admins = {token.name for token in live_admins(tokens, tx.now())}
+            admins = {token.name for token in live_admins(tx)}
             if admins and admins <= set(names):
                 raise Conflict(f"{name} is the last admin token", hint="create another admin token first")
             ended = [tx.tokens.revoke(token_name) for token_name in names]
@@ -205,12 +213,38 @@ class Administration(FreezeOperations):
             )
             return serializers.token(ended[0])
 
-        return self._store.transact("revoke_token", run)
+        revoked = self._store.transact("revoke_token", run)
+        self._record_tokens()
+        return revoked
+
+    def confirm_tokens(self, caller: Caller, names: Sequence[str] | None) -> core.PageOf[core.Token]:
+        """Make tokens valid again that a restore has suspended: these, or all for None. Raises NotFound."""
+        require(caller, Role.ADMIN)
+
+        def run(tx: Tx) -> core.PageOf[core.Token]:
+            tx.lock_admission(exclusive=True)
+            digests = suspension.suspended(tx)
+            waiting = [each for each in tx.tokens.all() if each.secret_digest in digests and each.revoked_at is None]
+            if missing := sorted(set(names or ()) - {token.name for token in waiting}):
+                raise NotFound(f"no suspended token is named {missing[0]!r}", hint="nothing was confirmed")
+            chosen = [token for token in waiting if names is None or token.name in names]
+            suspension.confirm(tx, [token.secret_digest for token in chosen])
+            for token in chosen:
+                summary = f"{caller.person} confirmed the restored token {token.name}"
+                tx.journal.write(
+                    topic="token", actor=caller.person, subject=token.name, severity="warning", summary=summary
+                )
+            return {"items": [serializers.token(token) for token in chosen], "next": None}
+
+        confirmed = self._store.transact("confirm_tokens", run)
+        self._record_tokens()
+        return confirmed
 
     def tokens(self, caller: Caller) -> core.PageOf[core.Token]:
         require(caller, Role.ADMIN)
-        rows = self._store.read(lambda tx: tx.tokens.all())
-        return {"items": [serializers.token(token) for token in reversed(rows)], "next": None}
+        rows, digests = self._store.read(lambda tx: (tx.tokens.all(), suspension.suspended(tx)))
+        items = [serializers.token(token, suspended=token.secret_digest in digests) for token in reversed(rows)]
+        return {"items": items, "next": None}
 
 
 def _refuse_other_spelling(tx: Tx, person: str) -> None:

@@ -12,20 +12,22 @@ from difflib import get_close_matches
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.commands import CommandGate
-from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.auth.identity import LOCAL_ADMIN, Caller, Role, require
 from fleetwarden.app.responses import core
-from fleetwarden.domain.actions import KNOWN_KINDS, OutboxRecord
-from fleetwarden.domain.errors import Misconfigured, NotFound
+from fleetwarden.domain.actions import ACTUATED_KINDS, KNOWN_KINDS, OutboxRecord
+from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.identifiers import SECOND, show_id
+from fleetwarden.domain.identifiers import SECOND, parse_id, show_id
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.commands import (
+    COMMAND_KINDS,
     LIFT_FREEZE,
     SET_FREEZE,
     Command,
 )
 from fleetwarden.domain.policy.external import kind_problem
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.recovery import after_horizon
 from fleetwarden.ports.stores import Freeze, Page, Store, Tx
 
@@ -33,13 +35,15 @@ __all__ = ["FOR_MAX_S", "REASON_MAX", "FreezeOperations"]
 
 FOR_MAX_S = 366 * 86_400
 REASON_MAX = 500  # repeated in every denial during the freeze
+DECISIONS_READ = 200  # for the custom kinds that a form offers
+_ADMINISTRATOR = frozenset({LOCAL_ADMIN, "admin"})  # one person, with the plane stopped and with it running
 
 
 class FreezeOperations:
     """Sets and lifts freezes.
 
     `freeze_file` returns the path of an existing FREEZE file, or "". `fleet` returns the registry; without it, names
-    are not validated.
+    are not validated. `policy_rules` returns the rules of the policy file, which may name custom kinds.
     """
 
     def __init__(
@@ -48,7 +52,9 @@ class FreezeOperations:
         freeze_file: Callable[[], str],
         fleet: Callable[[], Fleet] | None = None,
         rules: CommandGate | None = None,
+        policy_rules: Callable[[], Sequence[Rule]] = tuple,
     ) -> None:
+        self._policy_rules = policy_rules
         self._store = store
         self._commands = rules or CommandGate(store)
         self._freeze_file = freeze_file
@@ -59,6 +65,13 @@ class FreezeOperations:
         require(caller, Role.VIEWER)
         file = self._freeze_file()
         return self._store.read(lambda tx: _frozen(tx, file, "all", ""))
+
+    def freezable_kinds(self, caller: Caller) -> list[str]:
+        """The kinds to offer in a form: the built-in ones, then those that the policy or recent decisions name."""
+        require(caller, Role.VIEWER)
+        recent = self._store.read(lambda tx: tx.decisions.list(Page(limit=DECISIONS_READ)))
+        named = {*(rule.kind for rule in self._policy_rules()), *(str(each.request.kind) for each in recent)}
+        return [*sorted(kind.value for kind in ACTUATED_KINDS), *sorted(filter(_may_be_custom, named))]
 
     def freeze(
         self, caller: Caller, *, reason: str, for_s: float | None, scope: str = "all", value: str = ""
@@ -73,6 +86,8 @@ class FreezeOperations:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
         if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
             raise Misconfigured(f"a freeze of {for_s} s is out of range", hint="1 second to 366 days")
+        if scope == "kind" and not self._is_custom_kind(value):
+            value = freezes.built_in_kind(value) or value
         self._refuse_unknown(scope, value)
         file = self._freeze_file()
 
@@ -92,17 +107,26 @@ class FreezeOperations:
 
         return self._commands.run("freeze_on", caller, lambda _: self._effects(SET_FREEZE, [(scope, value)]), run)
 
-    def thaw(self, caller: Caller, *, reason: str, scope: str = "", value: str = "") -> core.FreezeStatus:
-        """Lift the freezes of exactly this scope. `all` is the fleet-wide freeze, and "" lifts every freeze.
+    def thaw(
+        self, caller: Caller, *, reason: str, scope: str = "", value: str = "", freeze_id: str = ""
+    ) -> core.FreezeStatus:
+        """Lift the freeze with that id, or the caller's own freezes of exactly this scope, or else every freeze.
 
-        The result lists remaining freezes and any FREEZE file, which must be removed by hand. Raises Forbidden, or
-        NotFound if a named partial scope is not frozen.
+        The scope `all` is the whole fleet. The result lists remaining freezes and any FREEZE file, which must be
+        removed by hand. Raises Forbidden, NotFound (no such freeze), or Conflict if only others have frozen the scope.
         """
+        named = self._named(caller, freeze_id) if freeze_id else None
+        if named is not None:
+            scope, value = named.scope, named.value
         self._require(caller, scope or "all", value)
         file = self._freeze_file()
 
         def run(tx: Tx) -> core.FreezeStatus:
-            chosen = _liftable(tx, scope, value)
+            active = _liftable(tx, scope, value)
+            if named is not None:
+                chosen = [freeze for freeze in active if freeze.seq == named.seq]
+            else:
+                chosen = _own(active, caller) if scope else active
             if not chosen and scope == "all":
                 return _frozen(tx, file, "all", "")
             if scope and not chosen:
@@ -111,7 +135,7 @@ class FreezeOperations:
                 tx.freezes.lift(freeze.seq, caller.person)
             ids = ", ".join(show_id("F", freeze.seq) for freeze in chosen)
             description = (
-                f"the freeze of {freezes.describe_freeze(scope, value)}"
+                f"the freeze of {freezes.describe_freeze(scope, value)} ({ids})"
                 if scope
                 else f"every freeze ({ids or 'none was active'})"
             )
@@ -129,6 +153,17 @@ class FreezeOperations:
             return self._effects(LIFT_FREEZE, lifted or [(scope, value)])
 
         return self._commands.run("freeze_off", caller, effects, run)
+
+    def _named(self, caller: Caller, freeze_id: str) -> Freeze:
+        require(caller, Role.VIEWER)
+        seq = parse_id("F", freeze_id)
+        for freeze in self._store.read(lambda tx: _liftable(tx, "", "")):
+            if freeze.seq == seq:
+                return freeze
+        raise NotFound(
+            f"{show_id('F', seq)} is no freeze that can be lifted",
+            hint="freeze status lists the active freezes; that of a restore ends with db release",
+        )
 
     def _effects(self, kind: str, scopes: Sequence[tuple[str, str]]) -> list[Command]:
         """One for each service that a scope covers, and one for the fleet unless it covers only certain services."""
@@ -156,9 +191,11 @@ class FreezeOperations:
         if (scope == "all") == bool(value):
             raise Misconfigured(f"a freeze of {scope} {'takes no name' if value else 'needs a name'}")
         fleet = self._fleet()
-        if scope == "kind" and self._of_others(value):
+        if scope == "kind" and self._is_custom_kind(value):
             return
-        known = {"kind": KNOWN_KINDS, "group": _groups(fleet), "service": fleet.services}.get(scope)
+        known = {"kind": [kind.value for kind in KNOWN_KINDS], "group": _groups(fleet), "service": fleet.services}.get(
+            scope
+        )
         # If the registry is unreadable, skip the name check so that freezing still works.
         if known is not None and value not in known and (scope == "kind" or not fleet.error):
             close = get_close_matches(value, known, n=1)
@@ -166,19 +203,39 @@ class FreezeOperations:
             error = Misconfigured if scope == "kind" else NotFound
             raise error(f"there is no {scope} {value!r}: nothing was frozen", hint=hint)
 
-    def _of_others(self, kind: str) -> bool:
-        """Whether this is an external kind: either used before, or not a likely typo of a built-in kind."""
-        if kind in KNOWN_KINDS or kind_problem(kind):
+    def _is_custom_kind(self, kind: str) -> bool:
+        """Whether a rule or the ledger knows this kind. A pattern that matches built-in kinds, as `*`, knows none."""
+        if not _may_be_custom(kind):
             return False
-        decided = self._store.read(lambda tx: tx.decisions.list(Page(kind=kind, limit=1)))
-        return bool(decided) or not get_close_matches(kind, KNOWN_KINDS, n=1)
+        matching = (rule.kind_glob for rule in self._policy_rules() if rule.kind_glob.matches(kind))
+        if any(not any(map(pattern.matches, KNOWN_KINDS)) for pattern in matching):
+            return True
+        return bool(self._store.read(lambda tx: tx.decisions.list(Page(kind=kind, limit=1))))
+
+
+def _may_be_custom(kind: str) -> bool:
+    return kind not in (*KNOWN_KINDS, *COMMAND_KINDS) and not kind_problem(kind)
+
+
+def _own(active: Sequence[Freeze], caller: Caller) -> list[Freeze]:
+    """The caller's freezes. Raises Conflict if all are other people's."""
+    names = _ADMINISTRATOR if caller.person in _ADMINISTRATOR else {caller.person}
+    own = [freeze for freeze in active if freeze.owner in names]
+    if active and not own:
+        theirs = ", ".join(f"{freeze.owner} ({show_id('F', freeze.seq)})" for freeze in active)
+        raise Conflict(
+            f"nothing was lifted: the freeze is not yours, but that of {theirs}",
+            code="frozen_by_others",
+            hint=f"to lift it anyway: fleetwarden freeze off {show_id('F', active[0].seq)}",
+        )
+    return own
 
 
 def _liftable(tx: Tx, scope: str, value: str) -> list[Freeze]:
     """The freezes of this scope, or of any. That of a restore ends only by an administrator's release."""
     of_restores = {epoch.freeze_seq for epoch in tx.epochs.holding()}
     active = (freeze for freeze in tx.freezes.active() if freeze.seq not in of_restores)
-    return [freeze for freeze in active if not scope or (freeze.scope, freeze.value) == (scope, value)]
+    return [freeze for freeze in active if not scope or freezes.same_scope(freeze.scope, freeze.value, scope, value)]
 
 
 def _groups(fleet: Fleet) -> frozenset[str]:

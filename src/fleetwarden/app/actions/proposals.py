@@ -152,6 +152,12 @@ class ProposalOperations:
             "numbers": dict(ruling.numbers),
         }
 
+    def request_of(self, proposer: Caller, kind: str, target: str, params: Mapping[str, JsonValue]) -> ActionRequest:
+        """The request that a proposal would send to the gate. No role is checked. Raises like `propose`."""
+        return self._request(
+            proposer, self._service(target), kind, params, "preview", self._ids.new(), break_glass=False
+        )
+
     def _ruling(self, request: ActionRequest) -> Ruling:
         inputs = PolicyInputs(self._configuration)
         return self._store.read(lambda tx: inputs.open(tx, [request.target]).evaluate(request))

@@ -15,6 +15,7 @@ from enum import StrEnum
 
 from msgspec.structs import replace
 
+from fleetwarden.app.auth.suspension import suspended
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.domain.identifiers import name_problem
@@ -142,10 +143,15 @@ def authenticate(store: Store, secret: str) -> Caller:
 
 def authenticate_digest(store: Store, wanted: str) -> Caller:
     """Authenticate by digest, for callers that must not keep the secret. Raises like `authenticate`."""
-    found = store.read(lambda tx: tx.tokens.by_digest(wanted)) if wanted else None
+    found, unconfirmed = store.read(lambda tx: (tx.tokens.by_digest(wanted), suspended(tx))) if wanted else (None, ())
     if found is None or not hmac.compare_digest(found.secret_digest, wanted):
         raise Unauthenticated(
             "no valid token", hint="send Authorization: Bearer fw_…; the admin token is in the data folder"
+        )
+    if wanted in unconfirmed:
+        raise Unauthenticated(
+            "the token is suspended since the store was restored",
+            hint=f"an administrator confirms it: fleetwarden token confirm {found.name}",
         )
     return caller_of(found)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from fleetwarden.app.auth.identity import Role, secret_digest
 from fleetwarden.app.auth.rotation import FROM_SETTINGS, live_admins
+from fleetwarden.app.auth.suspension import confirm, suspended
 from fleetwarden.app.settings import Settings
 from fleetwarden.app.settings.rotating_secrets import AdminTokenFile
 from fleetwarden.app.settings.validators import long_enough
@@ -35,13 +36,16 @@ def _make(store: Store, wanted: str, *, given: bool, host: str = "") -> str | No
         tx.lock_admission(exclusive=True)  # planes may start together
         known = tx.tokens.by_digest(secret_digest(wanted))
         if known is not None:
+            confirm(tx, [known.secret_digest] if given else [])
             return None
         name, tokens = FROM_SETTINGS if given else "admin", tx.tokens.all()
         live = [token for token in tokens if token.revoked_at is None]
-        if not given and live_admins(live, tx.now()):
+        if not given and live_admins(tx):
             name = f"admin.{host}"
             if not host or any(token.name == name for token in tokens):
                 return None
+        elif not given and any(token.name == name and token.secret_digest in suspended(tx) for token in live):
+            name = "admin-local"  # the suspended one may yet be confirmed
         if any(token.name == name for token in live):
             tx.tokens.revoke(name)
         tx.tokens.add(name=name, secret_digest=secret_digest(wanted), roles=(Role.ADMIN.value,), person="admin")

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, new_secret, require, secret_digest
+from fleetwarden.app.auth.suspension import suspended
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.domain.policy.rules import OLD_SECRET
@@ -23,9 +24,10 @@ FROM_SETTINGS = "admin-env"
 NAME_MAX = 63
 
 
-def live_admins(tokens: Sequence[StoredToken], now: Micros) -> list[StoredToken]:
-    """Return the admin tokens that are neither revoked nor expired."""
-    return [token for token in tokens if _is_valid(token, now) and Role.ADMIN.value in token.roles]
+def live_admins(tx: Tx) -> list[StoredToken]:
+    """Return the admin tokens that are not revoked, expired or suspended."""
+    admins = (token for token in tx.tokens.all() if _is_valid(token, tx.now()) and Role.ADMIN.value in token.roles)
+    return [token for token in admins if token.secret_digest not in suspended(tx)]
 
 
 def overlapping(tokens: Sequence[StoredToken], name: str, now: Micros) -> list[str]:

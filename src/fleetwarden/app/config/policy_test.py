@@ -13,8 +13,9 @@ from typing import Any
 from fleetwarden.adapters.files.documents import find_yaml, read_document, read_tree
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.app.plugins.substrates import providers
+from fleetwarden.app.responses.rulings import ExplainedRuling
 from fleetwarden.domain.errors import Misconfigured, Problem
-from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.identifiers import JsonValue, Micros, plain
 from fleetwarden.domain.policy import cases, lint
 from fleetwarden.domain.policy import explain as explaining
 from fleetwarden.domain.policy.cases import Case
@@ -24,7 +25,7 @@ from fleetwarden.domain.policy.explain import Explained
 from fleetwarden.domain.policy.inputs import STAND_INS, Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.records import Record
 
-__all__ = ["Tried", "doubts", "explain", "known_services", "policy_of", "try_cases"]
+__all__ = ["Tried", "described", "doubts", "explain", "known_services", "policy_of", "try_cases"]
 
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 
@@ -102,6 +103,25 @@ def explain(
     situation = Situation(irreversible=declared_irreversible(action, fleet))
     explained = explaining.explain(policy, rules, action, Rows(()), situation, _moment(at))
     return explained, request
+
+
+def described(explained: Explained, request: Mapping[str, JsonValue]) -> ExplainedRuling:
+    """An explanation in the form of a response, without implied kinds or a deferral."""
+    ruling = explained.ruling
+    return {
+        "request": dict(request),
+        "verdict": ruling.verdict.value,
+        "code": ruling.code,
+        "reason": ruling.reason,
+        "rule": ruling.rule,
+        "source": ruling.rule_source,
+        "policy_digest": ruling.policy_digest,
+        "numbers": dict(ruling.numbers),
+        "approvers": "" if ruling.approvers is None else explained.approvers,
+        "considered": [plain(candidate) for candidate in explained.considered],
+        "implied": [],
+        "deferred": "",
+    }
 
 
 def _with_selectors(fleet: Fleet, request: Mapping[str, JsonValue]) -> Fleet:

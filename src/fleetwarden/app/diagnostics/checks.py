@@ -25,6 +25,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import FaultState, OutboxState, WorkState
+from fleetwarden.domain.policy.freezes import lift_command
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollouts.names import short
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
@@ -193,7 +194,7 @@ def _freezes(tx: Tx) -> list[Finding]:
             message = f"{show_id('F', freeze.seq)} by {freeze.owner} freezes {where}" + (
                 f": {freeze.reason}" if freeze.reason else ""
             )
-            hint = "fleetwarden freeze off" + ("" if freeze.scope == "all" else f" --{freeze.scope} {freeze.value}")
+            hint = lift_command(freeze.seq, freeze.owner, freeze.scope, freeze.value)
             found.append(Finding(check="freeze", level="warning", told=message, hint=hint))
     return found or [Finding(check="freeze", level="ok", told="nothing is frozen")]
 

@@ -495,6 +495,7 @@ class Token(TypedDict):
     teams: list[str]
     expires_at: Time | None
     revoked_at: Time | None
+    suspended: bool
 
 
 class TokenWithSecret(Token):

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from functools import partial
 
 from fleetwarden.app.settings import Settings
+from fleetwarden.app.storage.revocations import TokenRecord, apply_fates
 from fleetwarden.controllers.maintenance.epochs import begin_restored
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import rfc3339
@@ -26,6 +26,7 @@ class HighWaterMark:
         address = hashlib.sha256(settings.store_url.rpartition("@")[2].encode(errors="replace")).hexdigest()[:12]
         self._file = settings.fleet_data_dir / f"journal-{address}.mark"
         self._written = 0
+        self._tokens = TokenRecord(settings)
 
     def behind(self, tx: Tx, mark: int) -> JournalEntry | None:
         """The newest entry, if it is older than the mark.  An empty store is a new one."""
@@ -42,15 +43,23 @@ class HighWaterMark:
         mark = self.read()
         if (newest := store.read(lambda tx: self.behind(tx, mark))) is not None:
             origin = {"backup": "an older copy of the database", "taken_at": rfc3339(newest.at)}
-            begin = partial(begin_restored, origin=origin, at=newest.at, highest={"journal": mark}, by="plane")
+            fates = self._tokens.read()
+
+            def begin(tx: Tx) -> None:
+                begin_restored(tx, origin, at=newest.at, highest={"journal": mark}, by="plane")
+                apply_fates(tx, fates)
+
             store.transact("begin_epoch", begin)
+            self._tokens.forget_unusable_secret(fates)
         self._written = mark
+        self._tokens.update(store)
         self.advance(store)
 
     def advance(self, store: Store) -> None:
-        """Record the newest entry.  Best effort: a mark that lags only detects less."""
+        """Record the newest entry, and the tokens as of then.  Best effort: a mark that lags only detects less."""
         with contextlib.suppress(OSError, FleetError):
             newest = max((entry.seq for entry in store.read(lambda tx: tx.journal.list(Page(limit=1)))), default=0)
             if newest != self._written:
                 self._file.write_text(str(newest), encoding="ascii")
                 self._written = newest
+                self._tokens.update(store)

@@ -18,6 +18,7 @@ from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.settings import Settings
 from fleetwarden.app.storage.full_disk import naming_a_full_disk
 from fleetwarden.app.storage.high_water import HighWaterMark
+from fleetwarden.app.storage.revocations import Fate, Restored, TokenRecord, apply_fates, fates_in, merged
 from fleetwarden.controllers.maintenance import epochs
 from fleetwarden.domain.actions import ActionDecision
 from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFound, StoreUnavailable
@@ -163,15 +164,10 @@ class Storage:
         try:
             if self._database is not None:
                 kept = self._beside("replaced")
-                begin = _Restored(
-                    manifest,
-                    file,
-                    backup_restore.highest_numbers(self._database),
-                    self._spent(self._database, manifest),
-                )
+                begin = self._begin(manifest, file, backup_restore.highest_numbers(self._database), self._database)
                 backup_restore.restore_sqlite(file, self._database, self._clock, begin, replace=replace, kept=kept)
             else:
-                kept = self._restore_postgresql(file, manifest, replace=replace)
+                kept, begin = self._restore_postgresql(file, manifest, replace=replace)
         except Conflict as error:
             if error.code == "not_empty":
                 raise Conflict(
@@ -182,8 +178,17 @@ class Storage:
             raise
         # Archive the old ledger's checkpoints too, since its latest seals are not in the backup.
         CheckpointFile(self._settings.fleet_data_dir).set_aside(self._beside("replaced-ledger").with_suffix(".jsonl"))
+        TokenRecord(self._settings).forget_unusable_secret(begin.fates)
         replaced = str(kept) if kept is not None and kept.exists() else None
-        return {**_told(file, manifest), "replaced": replaced, "frozen": True}
+        tokens = {"revoked_tokens": list(begin.tokens.revoked), "suspended_tokens": list(begin.tokens.suspended)}
+        return {**_told(file, manifest), "replaced": replaced, "frozen": True, **tokens}
+
+    def _begin(self, manifest: Manifest, file: Path, highest: Mapping[str, int], replaced: Path | None) -> _Restored:
+        fates = TokenRecord(self._settings).read()
+        if replaced is not None and replaced.is_file():
+            with contextlib.suppress(FleetError):
+                fates = merged(fates, ReadOnlyStore(replaced, self._clock).read(fates_in))
+        return _Restored(manifest, file, highest, self._spent(replaced, manifest), fates)
 
     def _spent(self, replaced: Path | None, manifest: Manifest) -> Sequence[ActionDecision]:
         """The budget uses that the backup lacks, if the replaced store can still be read."""
@@ -193,17 +198,17 @@ class Storage:
                 return store.read(lambda tx: epochs.spent_since(tx, store.time.from_wall(manifest.at)))
         return ()
 
-    def _restore_postgresql(self, file: Path, manifest: Manifest, *, replace: bool) -> Path | None:
+    def _restore_postgresql(self, file: Path, manifest: Manifest, *, replace: bool) -> tuple[Path | None, _Restored]:
         from fleetwarden.store.backup import postgresql
 
         highest = postgresql.highest_numbers(self._url)
         kept = self._beside("replaced") if replace and any(highest.values()) else None
         if kept is not None:
             self._back_up(kept)
-        begin = _Restored(manifest, file, highest, self._spent(kept, manifest))
+        begin = self._begin(manifest, file, highest, kept)
         folder = self._settings.fleet_data_dir
         backup_restore.restore_postgresql(file, self._url, folder, self._clock, begin, replace=replace)
-        return kept
+        return kept, begin
 
     def copy(self, url: str) -> Item:
         """Move the SQLite store to an empty PostgreSQL database; this one is marked and not used any more.
@@ -258,11 +263,17 @@ class Storage:
 
 
 class _Restored:
-    """Begins the epoch of a restore."""
+    """Begins the epoch of a restore. `tokens` then says what has become of the backup's tokens."""
 
     def __init__(
-        self, manifest: Manifest, file: Path, highest: Mapping[str, int], spent: Sequence[ActionDecision]
+        self,
+        manifest: Manifest,
+        file: Path,
+        highest: Mapping[str, int],
+        spent: Sequence[ActionDecision],
+        fates: Mapping[str, Fate],
     ) -> None:
+        self.fates, self.tokens = fates, Restored()
         self._spent = spent
         self._manifest, self._file, self._highest = manifest, file, highest
 
@@ -276,6 +287,7 @@ class _Restored:
         }
         epochs.begin_restored(tx, origin, at=self._manifest.at, highest=self._highest, by=LOCAL_ADMIN)
         epochs.carry_budgets(tx, self._spent)
+        self.tokens = apply_fates(tx, self.fates)
 
 
 def open_migrated(settings: Settings, clock: Clock) -> SqliteStore | PostgresqlStore:

@@ -2,38 +2,34 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from msgspec.structs import replace
-
 from fleetwarden.cli.context import Call
-from fleetwarden.domain.identifiers import plain
 from fleetwarden.presentation.labels import counted, verdict_word
 
 if TYPE_CHECKING:
     from fleetwarden.app.config.policy_test import Tried
-    from fleetwarden.domain.policy.explain import Considered, Explained
 
-__all__ = ["show_explained", "show_tried"]
+__all__ = ["Basis", "show_explained", "show_tried"]
+
+_LEFT_OUT = "implied kinds, freezes, used budgets and backoff are not considered."
 
 
-def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> None:
-    """The ruling first, then every rule that matches, the deciding one first."""
-    ruling = explained.ruling
+class Basis(Enum):
+    """Where an explanation comes from, with the sentence that says so."""
+
+    PLANE = "The running plane has answered, with implied kinds, freezes, used budgets and backoff."
+    OVERRIDES = f"The files and the plane's overrides only: {_LEFT_OUT}"
+    NO_PLANE = f"No plane answers, so only the files were read: overrides, {_LEFT_OUT}"
+    FILES = f"Files only: overrides, {_LEFT_OUT}"
+
+
+def show_explained(call: Call, body: Mapping[str, Any], basis: Basis) -> None:
+    """The ruling first, then every rule that matches, the deciding one first. `body` is an `ExplainedRuling`."""
     if call.as_json:
-        call.show_json(
-            body
-            | {
-                "verdict": ruling.verdict.value,
-                "code": ruling.code,
-                "reason": ruling.reason,
-                "rule": ruling.rule,
-                "source": ruling.rule_source,
-                "policy_digest": ruling.policy_digest,
-                "numbers": dict(ruling.numbers),
-                "considered": [plain(candidate) for candidate in explained.considered],
-            }
-        )
+        call.show_json(body)
         return
     request, screen = body["request"], call.screen
     selectors = [
@@ -44,37 +40,40 @@ def show_explained(call: Call, explained: Explained, body: dict[str, Any]) -> No
     selectors += [f"team {team}" for team in request.get("teams", ())]
     selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
     screen.line(f"{request.get('command') or request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
-    verdict, reason = verdict_word(ruling.verdict.value), ruling.reason.removesuffix(": approve or reject it")
-    screen.line(reason if reason.startswith(verdict) else f"{verdict}: {reason}", indent=2)
-    if ruling.approvers is not None:
-        screen.line(f"it needs {explained.approvers}", indent=2)
+    verdict, reason = verdict_word(body["verdict"]), body["reason"].removesuffix(": approve or reject it")
+    ruling = reason if reason.startswith(verdict) else f"{verdict}: {reason}"
+    if body["deferred"]:
+        screen.line(f"deferred: {body['deferred']}", indent=2)
+    screen.line(f"after that, {ruling}" if body["deferred"] else ruling, indent=2)
+    if body["approvers"]:
+        screen.line(f"it needs {body['approvers']}", indent=2)
     for warning in body["warnings"]:
         screen.line(f"! {warning}", indent=2, tone="warn")
     screen.line()
-    finals = (each for each in explained.considered[1:] if each.final)
-    overruled = any((each.rule, each.source) == (ruling.rule, ruling.rule_source) for each in finals)
-    for place, candidate in enumerate(explained.considered, 1):
-        why = f"it cannot loosen the final rule at {ruling.rule_source}"
-        _show_rule(call, place, replace(candidate, role="binds", why=why) if overruled and place == 1 else candidate)
-    screen.line()
-    if body["overrides_of_a_plane"]:
-        screen.line("Freezes and other live state are not considered, and budgets are assumed unused.", indent=2)
-    else:
-        screen.line("Files only: overrides, freezes, used budgets and other live state are not considered.", indent=2)
+    _show_rules(call, body["considered"], body)
+    for implied in body["implied"]:
+        screen.line(f"It also counts as {implied['kind']}, since {implied['why']}:", indent=2)
+        _show_rules(call, implied["considered"], body)
+    screen.line(basis.value, indent=2)
 
 
-def _show_rule(call: Call, place: int, considered: Considered) -> None:
-    screen = call.screen
-    screen.line(
-        f"{place}. {considered.source}  {considered.rule}",
-        indent=2,
-        tone="good" if considered.role == "decides" else "",
-    )
-    screen.line(f"   {considered.role}: {considered.why}", indent=5)
-    for name, limit in considered.limits.items():
+def _show_rules(call: Call, considered: Sequence[Mapping[str, Any]], ruling: Mapping[str, Any]) -> None:
+    finals = (each for each in considered[1:] if each["final"])
+    overruled = any((each["rule"], each["source"]) == (ruling["rule"], ruling["source"]) for each in finals)
+    bound = {"role": "binds", "why": f"it cannot loosen the final rule at {ruling['source']}"}
+    for place, candidate in enumerate(considered, 1):
+        _show_rule(call, place, {**candidate, **bound} if overruled and place == 1 else candidate)
+    call.screen.line()
+
+
+def _show_rule(call: Call, place: int, rule: Mapping[str, Any]) -> None:
+    screen, decides = call.screen, rule["role"] == "decides"
+    screen.line(f"{place}. {rule['source']}  {rule['rule']}", indent=2, tone="good" if decides else "")
+    screen.line(f"   {rule['role']}: {rule['why']}", indent=5)
+    for name, limit in rule["limits"].items():
         screen.line(f"   {name} {_value(limit)}", indent=5)
-    if considered.role != "decides":
-        result = "the same verdict" if considered.compared == "same" else f"{considered.compared}, {considered.reason}"
+    if not decides:
+        result = "the same verdict" if rule["compared"] == "same" else f"{rule['compared']}, {rule['reason']}"
         screen.line(f"   as the only rule: {result}", indent=5)
 
 

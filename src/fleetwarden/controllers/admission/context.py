@@ -6,7 +6,6 @@ inputs. It must not outlive its transaction.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from functools import cached_property
@@ -437,8 +436,10 @@ class PolicyContext:
         active = self._freezes_of(block.kind, request)
         if {epoch.freeze_seq for epoch in self.tx.epochs.holding()} & {freeze.seq for freeze in active}:
             return msgspec.structs.replace(block, cause=Cause.RESTORED)
-        scopes = dict.fromkeys(f" --{each.scope} {shlex.quote(each.value)}" if each.value else "" for each in active)
-        return msgspec.structs.replace(block, ref=" && ".join(f"fleetwarden freeze off{scope}" for scope in scopes))
+        # Ids come first, since the command for a scope fails while others' freezes of that scope remain.
+        active.sort(key=lambda each: each.owner == "admin")
+        commands = dict.fromkeys(freezes.lift_command(each.seq, each.owner, each.scope, each.value) for each in active)
+        return msgspec.structs.replace(block, ref=" && ".join(commands))
 
     @cached_property
     def _rules(self) -> Sequence[Rule]:

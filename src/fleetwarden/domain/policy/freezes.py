@@ -5,16 +5,34 @@ An unknown scope covers everything, so a freeze written by a newer release is ne
 
 from __future__ import annotations
 
-__all__ = ["SCOPES", "covers", "covers_service", "describe_freeze"]
+import shlex
+
+from fleetwarden.domain.actions import KNOWN_KINDS
+from fleetwarden.domain.identifiers import show_id
+
+__all__ = ["SCOPES", "built_in_kind", "covers", "covers_service", "describe_freeze", "lift_command", "same_scope"]
 
 SCOPES = ("all", "group", "kind", "service")
+_BUILT_IN = {name: kind.value for kind in KNOWN_KINDS for name in (kind.value, kind.value.removesuffix("_service"))}
+
+
+def built_in_kind(name: str) -> str:
+    """The built-in kind that a name such as `stop` or `Deploy` means, or ""."""
+    return _BUILT_IN.get(name.lower(), "")
 
 
 def covers(scope: str, value: str, *, kind: str, target: str, group: str) -> bool:
     """Whether a freeze of this scope blocks the action."""
     if scope == "kind":
-        return value == kind
+        return kind in (value, built_in_kind(value))
     return covers_service(scope, value, service=target, group=group)
+
+
+def same_scope(scope: str, value: str, other_scope: str, other_value: str) -> bool:
+    """Whether two freezes have the same scope, however each spells a built-in kind."""
+    if scope == other_scope == "kind":
+        return (built_in_kind(value) or value) == (built_in_kind(other_value) or other_value)
+    return (scope, value) == (other_scope, other_value)
 
 
 def covers_service(scope: str, value: str, *, service: str, group: str) -> bool:
@@ -31,3 +49,10 @@ def describe_freeze(scope: str, value: str) -> str:
     if scope == "kind":
         return f"{value} everywhere"
     return f"{scope} {value}" if scope in ("group", "service") else "the fleet"
+
+
+def lift_command(seq: int, owner: str, scope: str, value: str) -> str:
+    """The command that lifts a freeze. The CLI's default token is `admin`, and needs no id for its own freezes."""
+    if owner != "admin":
+        return f"fleetwarden freeze off {show_id('F', seq)}"
+    return "fleetwarden freeze off" + (f" --{scope} {shlex.quote(value)}" if value else "")

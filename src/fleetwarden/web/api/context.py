@@ -16,6 +16,7 @@ from starlette.requests import Request
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
 from fleetwarden.app.actions.proposals import ProposalOperations
+from fleetwarden.app.actions.rulings import RulingExplainer
 from fleetwarden.app.assembly.components import Components
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
@@ -64,6 +65,7 @@ class ServedPlane(Protocol):
     proposing: ProposalOperations
     fleet: FleetViews
     explaining: Explainer
+    rulings: RulingExplainer
     trends: Trends
     replicas: Replicas
     sessions: Sessions

@@ -402,7 +402,7 @@ def policy(plane: ServedPlane, caller: Caller, query: Mapping[str, str]) -> Valu
 
 @_page("/freezes", "freezes.html")
 def freezes(plane: ServedPlane, caller: Caller, _: Mapping[str, str]) -> Values:
-    return {"frozen": plane.administration.freeze_status(caller)}
+    return {"frozen": plane.administration.freeze_status(caller), "kinds": plane.administration.freezable_kinds(caller)}
 
 
 @_page("/help/{entry}", "help.html")

@@ -282,14 +282,10 @@ def _set_freeze(request: Request, caller: Caller, form: Form) -> str:
         )
     if form.get("on") != "no":
         raise Malformed("the form says neither freeze nor lift", hint="nothing was changed")
-    left = administration.thaw(caller, reason=reason, scope=scope, value=value)
+    left = administration.thaw(caller, reason=reason, scope=scope, value=value, freeze_id=form.get("id", ""))
     if left["freeze_file"]:
         return f"Still frozen by the file {left['freeze_file']}."
-    parts = [
-        freezes.describe_freeze(freeze["scope"], freeze["value"])
-        for freeze in left["freezes"]
-        if freeze["scope"] != "all" or scope != "all"
-    ]
-    if len(parts) < len(left["freezes"]):
+    if any(freeze["owner"] == "restore" for freeze in left["freezes"]):
         return "Still frozen: an administrator has to release the restored store."
+    parts = [f"{freezes.describe_freeze(each['scope'], each['value'])} by {each['owner']}" for each in left["freezes"]]
     return "The freeze is lifted." + (f" Still frozen: {', '.join(parts)}." if parts else "")

@@ -16,7 +16,7 @@ from fleetwarden.domain.policy.validation import OWN_KIND
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.errors import Malformed
-from fleetwarden.web.api.fields import TEXT_PATTERN, ActionId, Reason, RequiredReason
+from fleetwarden.web.api.fields import TEXT_PATTERN, ActionId, Reason, RequiredReason, id_pattern
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
 
@@ -29,6 +29,7 @@ Scope = Annotated[str | None, Field(min_length=1, max_length=200, json_schema_ex
 
 
 SCOPED = ("group", "kind", "service")
+_CHOICES = (*SCOPED, "id")
 
 
 def _both(first: str, second: str) -> dict[str, JsonValue]:
@@ -45,15 +46,16 @@ class FreezeOrder(ClosedBody):
     """Sets a freeze (`on` true), optionally for `for_s` seconds, or lifts it (`on` false).
 
     At most one of `group`, `kind` and `service` sets the scope. Without one, only the fleet-wide freeze is affected.
-    Lifting with `all` ends every freeze, including scoped ones and other users'.
+    Lifting ends the caller's own freezes of that scope. Instead of a scope, `id` names one freeze of any user, and
+    `all` ends every freeze.
     """
 
     model_config = ConfigDict(
         json_schema_extra={
             "if": {"properties": {"on": {"const": False}}},
             "then": {"properties": {"for_s": {"type": "null"}}},
-            "else": {"properties": {"all": {"const": False}}},
-            "not": {"anyOf": [*(_both(*pair) for pair in combinations(SCOPED, 2)), *map(_every, SCOPED)]},
+            "else": {"properties": {"all": {"const": False}, "id": {"type": "null"}}},
+            "not": {"anyOf": [*(_both(*pair) for pair in combinations(_CHOICES, 2)), *map(_every, _CHOICES)]},
         }
     )
     on: bool
@@ -62,6 +64,9 @@ class FreezeOrder(ClosedBody):
     group: Scope = None
     kind: Annotated[str | None, Field(max_length=200, json_schema_extra={"pattern": f"^{OWN_KIND.pattern}$"})] = None
     service: Scope = None
+    id: Annotated[str | None, Field(min_length=1, max_length=24, json_schema_extra={"pattern": id_pattern("F-")})] = (
+        None
+    )
     all: bool = False
 
     def scope(self) -> tuple[str, str]:
@@ -91,20 +96,24 @@ def show_freeze(caller: AnyCaller, plane: Plane) -> Response:
 def set_freeze(caller: AnyCaller, plane: Plane, body: Annotated[FreezeOrder, json_body(FreezeOrder)]) -> Response:
     """Set or lift a freeze.
 
-    Add `group`, `kind` or `service` to scope it, or `all: true` to lift every freeze. `for_s` is 1 s to 366 days. Body:
-    `{on, reason?, for_s?}`. Role: operator.
+    Add `group`, `kind` or `service` to scope it. Lifting ends your own freezes of that scope, the freeze `id`, or with
+    `all: true` every freeze. `for_s` is 1 s to 366 days. Body: `{on, reason?, for_s?}`. Role: operator.
     """
     scope, value = body.scope()
     reason = body.reason or ""
     if body.all and (body.on or scope):
         raise Malformed("all goes with on: false alone", [Problem("all", 0, "it ends every freeze")])
+    if body.id is not None and (body.on or body.all or scope):
+        raise Malformed("id goes with on: false alone", [Problem("id", 0, "it names the freeze to lift")])
     if body.on:
         frozen = plane.administration.freeze(caller, reason=reason, for_s=body.for_s, scope=scope or "all", value=value)
         return answer(frozen)
     if body.for_s is not None:
         raise Malformed("for_s goes with on: true", [Problem("for_s", 0, "nothing is frozen by this request")])
     whole = "" if body.all else "all"
-    return answer(plane.administration.thaw(caller, reason=reason, scope=scope or whole, value=value))
+    return answer(
+        plane.administration.thaw(caller, reason=reason, scope=scope or whole, value=value, freeze_id=body.id or "")
+    )
 
 
 @router.get("/recover", response_model=core.PageOf[core.Action])

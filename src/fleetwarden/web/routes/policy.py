@@ -5,16 +5,18 @@ from __future__ import annotations
 from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, Depends
+from pydantic import Field
 from starlette.responses import Response
 
 from fleetwarden.app.responses import core
+from fleetwarden.app.responses.rulings import ExplainedRuling
 from fleetwarden.app.responses.suggestions import PolicySuggestions
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body, parsed_json
 from fleetwarden.web.api.errors import Malformed
-from fleetwarden.web.api.fields import Name
+from fleetwarden.web.api.fields import TEXT_PATTERN, Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
 
@@ -79,6 +81,32 @@ def get_policy(caller: AnyCaller, plane: Plane) -> Response:
     Role: viewer.
     """
     return answer(plane.fleet.policy(caller))
+
+
+Word = Annotated[str, Field(max_length=200, json_schema_extra={"pattern": TEXT_PATTERN})]
+
+
+class ExplainOrder(ClosedBody):
+    """A request, as in a policy test case. Without `caller`, a manual request counts as your own."""
+
+    kind: Word
+    target: Word
+    params: dict[str, Any] | None = None
+    source: Word = "operator"
+    direction: Word = ""
+    caller: Word = ""
+    requested_by: Word = ""
+    teams: Annotated[list[Word] | None, Field(max_length=100)] = None
+
+
+@router.post("/policy/explain", response_model=ExplainedRuling, openapi_extra=documented(ExplainOrder))
+def explain_ruling(caller: AnyCaller, plane: Plane, body: Annotated[ExplainOrder, json_body(ExplainOrder)]) -> Response:
+    """What the gate would answer to a request now, and by which rules. It changes nothing.
+
+    Body: `{kind, target, params?, source?, direction?, caller?, requested_by?, teams?}`. Role: viewer.
+    """
+    given = {name: value for name, value in body.model_dump().items() if value}
+    return answer(plane.rulings.explain(caller, {**given, "kind": body.kind, "target": body.target}))
 
 
 @router.get("/policy/suggestions", response_model=PolicySuggestions)

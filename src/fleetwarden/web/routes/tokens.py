@@ -104,6 +104,21 @@ def rotate_token(
     return answer(token)
 
 
+class Confirmation(ClosedBody):
+    """The suspended tokens to confirm, or null for all."""
+
+    names: Annotated[list[Annotated[str, Field(max_length=63)]] | None, Field(max_length=1000)]
+
+
+@router.post("/token-confirmations", response_model=core.PageOf[core.Token], openapi_extra=documented(Confirmation))
+def confirm_tokens(caller: AnyCaller, plane: Plane, body: Annotated[Confirmation, json_body(Confirmation)]) -> Response:
+    """Make tokens valid again that a restore has suspended.
+
+    Body: `{names}`, with null for all. Role: admin.
+    """
+    return answer(plane.administration.confirm_tokens(caller, body.names))
+
+
 @router.delete("/tokens/{name}", response_model=core.Token)
 def revoke_token(caller: AnyCaller, plane: Plane, name: Name) -> Response:
     """Revoke a token; 409 for the last admin token.

@@ -60,8 +60,13 @@ def restore(
     call.screen.line(f"restored {counted(done['rows'], 'row')} of {done['at']}; the store is frozen", indent=2)
     if done["replaced"]:
         call.screen.line(f"the previous store is kept in {from_here(Path(done['replaced']))}", indent=2)
-    call.screen.line("What happened since the backup is unknown.  Tokens that were revoked since are valid again:")
-    call.screen.line(f"{call.command('token list')}, {call.command('recover list')}", indent=2)
+    if done["revoked_tokens"]:
+        call.screen.line(f"revoked again: the tokens {', '.join(done['revoked_tokens'])}", indent=2)
+    if done["suspended_tokens"]:
+        names = ", ".join(done["suspended_tokens"])
+        call.screen.line(f"suspended, since they may have been revoked after the backup: the tokens {names}", indent=2)
+        call.screen.line(f"confirm those that you still trust:  {call.command('token confirm NAME…')}", indent=2)
+    call.screen.line(f"What happened since the backup is unknown:  {call.command('recover list')}", indent=2)
     call.screen.line(f"then {call.command('db release --reason …')}", indent=2)
 
 

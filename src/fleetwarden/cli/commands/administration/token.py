@@ -160,6 +160,8 @@ def list_(call: Call) -> None:
             state = f"revoked {ago(token['revoked_at'], now)}"
         elif until is not None and now is not None and until <= now:
             state = f"expired {ago(token['expires_at'], now)}"
+        elif token["suspended"]:
+            state = "suspended by a restore"
         else:
             state = f"valid until {shown(token['expires_at'], now)}" if until is not None else "valid"
         teams = ", ".join(token.get("teams") or ()) or "–"
@@ -222,3 +224,19 @@ def revoke(call: Call, name: Annotated[str, typer.Argument(metavar="NAME", help=
         call.show_json(ended)
     else:
         call.screen.line(f"{ended['name']} is revoked and can no longer be used")
+
+
+@tokens.command("confirm")
+@connected
+def confirm(
+    call: Call,
+    names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="Token names.")] = None,
+    every: Annotated[bool, typer.Option("--all", help="Confirm all suspended tokens.")] = False,
+) -> None:
+    """Make tokens valid again that a restore has suspended."""
+    if every == bool(names):
+        raise Misconfigured("name the tokens or give --all", hint=f"{call.command('token list')} shows the suspended")
+    with call.authority() as authority:
+        body = authority.confirm_tokens(names or None)
+    confirmed = ", ".join(token["name"] for token in body["items"])
+    call.answer(body, f"confirmed: {confirmed}" if confirmed else "no token is suspended")

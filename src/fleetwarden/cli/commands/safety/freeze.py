@@ -5,7 +5,7 @@ Works directly on the store if no plane runs, so a fleet can be frozen before st
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
 
 import typer
@@ -13,6 +13,7 @@ import typer
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
+from fleetwarden.domain.policy.freezes import same_scope
 from fleetwarden.presentation.labels import asked_for, freeze_words
 from fleetwarden.presentation.times import shown
 
@@ -76,43 +77,50 @@ def on(
 @connected
 def off(
     call: Call,
+    freeze_id: Annotated[str, typer.Argument(metavar="[ID]", help="A freeze such as F-2, also another person's.")] = "",
     reason: ReasonOption = "",
     group: GroupOption = None,
     kind: KindOption = None,
     service: ServiceOption = None,
-    every: Annotated[
-        bool, typer.Option("--all", help="Lift all freezes, including other people's partial ones.")
-    ] = False,
+    every: Annotated[bool, typer.Option("--all", help="Lift all freezes, including other people's.")] = False,
 ) -> None:
-    """Lift the fleet-wide freeze or a partial one. A FREEZE file must be deleted manually."""
+    """Lift your own freeze of the fleet or of a part of it. A FREEZE file must be deleted manually."""
     scope, value = _scope(group, kind, service)
-    if every and scope:
-        raise Misconfigured(f"--all and --{scope} together: one of them", hint="nothing was changed")
+    given = [name for name, is_given in ((freeze_id, freeze_id), ("--all", every), (f"--{scope}", scope)) if is_given]
+    if len(given) > 1:
+        raise Misconfigured(f"{' and '.join(given)} together: one of them", hint="nothing was changed")
+    lifted = scope or ("" if every or freeze_id else "all")
     with call.authority() as authority:
-        body = authority.thaw(reason=reason, scope=scope or ("" if every else "all"), value=value)
+        body = authority.thaw(reason=reason, scope=lifted, value=value, freeze_id=freeze_id)
         now = authority.now()
     left = body.get("freezes") or ()
-    stays = bool(body.get("frozen")) and (every or bool(body.get("freeze_file")) or any(map(_is_whole, left)))
+    in_scope = [each for each in left if same_scope(each["scope"], each["value"], lifted, value)]
+    whole = bool(body.get("frozen")) and (every or bool(body.get("freeze_file")) or any(map(_is_whole, left)))
+    stays = bool(in_scope) if scope or freeze_id else whole
     if call.as_json:
         call.show_json(body)
-    elif scope:
-        call.screen.line(f"The freeze of {scope} {value} is lifted.")
-        _show_freezes(call, body, now)
     elif stays:
-        call.screen.line("Still frozen.", tone="warn")
+        call.screen.line("Your freeze is lifted, but others remain." if scope else "Still frozen.", tone="warn")
+        _show_freezes(call, body, now)
+        _show_how_to_lift(call, in_scope)
+    elif scope or freeze_id:
+        call.screen.line(f"The freeze {freeze_id or f'of {scope} {value}'} is lifted.")
         _show_freezes(call, body, now)
     elif left:
         call.screen.line("The whole fleet is not frozen; parts of it are:", tone="warn")
         _show_freezes(call, body, now)
-        for remaining in left:
-            call.screen.line(
-                f"lift it:  {call.command('freeze off --' + remaining['scope'] + ' ' + remaining['value'])}"
-            )
+        _show_how_to_lift(call, left)
         call.screen.line(f"lift all:  {call.command('freeze off --all')}")
     else:
         call.screen.line("Nothing is frozen: actions resume on the next pass.")
-    if stays and not scope:
+    if stays:
         raise typer.Exit(1)
+
+
+def _show_how_to_lift(call: Call, remaining: Sequence[Mapping[str, Any]]) -> None:
+    for each in remaining:
+        command = "db release --reason …" if each["owner"] == "restore" else f"freeze off {each['id']}"
+        call.screen.line(f"lift it:  {call.command(command)}")
 
 
 def _is_whole(freeze: Mapping[str, Any]) -> bool:

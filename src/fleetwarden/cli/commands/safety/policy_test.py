@@ -1,6 +1,6 @@
-"""`policy explain` and `policy test`: evaluate a policy file offline.
+"""`policy explain` and `policy test`.
 
-`explain` assumes unused budgets, and includes the runtime overrides of a local plane if one responds.
+`explain` asks the running plane's gate. Without a plane, or for a hypothetical request, it evaluates the files.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ import typer
 from fleetwarden.cli.commands.changes.action import SHORT
 from fleetwarden.cli.context import Call
 from fleetwarden.cli.invocation import from_here
-from fleetwarden.cli.render.policy import show_explained, show_tried
+from fleetwarden.cli.render.policy import Basis, show_explained, show_tried
+from fleetwarden.domain.actions import ACTUATED_KINDS
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.oidc import JOB_PREFIX
 
@@ -69,10 +70,10 @@ def explain(
     own: Annotated[bool, typer.Option("--own", help="Treat KIND literally, as an external kind.")] = False,
     admin: Annotated[bool, typer.Option("--admin", help="The caller of a command is an administrator.")] = False,
 ) -> None:
-    """Show which rules match a request and which one decides."""
+    """Show what the plane would answer to a request now, and which rule decides."""
     from fleetwarden.app.config import policy_test
+    from fleetwarden.domain.policy.commands import COMMAND_KINDS
 
-    file, folder = chosen(call, policy)
     fields: dict[str, Any] = {
         **({"kind": kind} if own else _kind_or_command(kind)),
         "admin": admin,
@@ -85,27 +86,35 @@ def explain(
         "teams": team or [],
         "params": _params(param or []),
     }
-    running = None if policy is not None else _overrides(call)
-    token = _token_named(call, caller) if caller and running is not None else None
+    overrides = None if policy is not None else _overrides(call)
+    hypothetical = bool(at or group or substrate or "command" in fields or (kind in COMMAND_KINDS and not own))
+    if overrides is None:
+        basis = Basis.NO_PLANE if policy is None else Basis.FILES
+    else:
+        basis = Basis.OVERRIDES if hypothetical else Basis.PLANE
+    is_live = basis is Basis.PLANE
+    file, folder = (None, None) if is_live and call.names_a_plane else chosen(call, policy)
+    token = _token_named(call, caller) if caller and overrides is not None else None
     if token is None and folder is not None and caller.startswith(JOB_PREFIX):
         token = _job_named(call, caller)
     if token is not None:
         fields |= {"requested_by": token["person"], "teams": team or token["teams"]}
         fields["admin"] = admin or "admin" in token.get("roles", ())
-    fleet = policy_test.known_services(folder or (file or Path()).parent)
-    explained, request = policy_test.explain(
-        policy_test.policy_of(None if file is None else Path(from_here(file))),
-        fields,
-        fleet=fleet,
-        overrides=running or (),
-        at=at,
-        as_action=own,
-    )
-    body = {"request": request, "at": at or None, "overrides_of_a_plane": running is not None}
-    doubts = [] if own else policy_test.doubts(str(request["kind"]), target, fleet)
+    if is_live:
+        asked = {name: value for name, value in fields.items() if value and name != "admin"}
+        answer = call.plane().ask("POST", "/policy/explain", body=asked).body
+        fleet = {}
+    else:
+        fleet = policy_test.known_services(folder or (file or Path()).parent)
+        read = policy_test.policy_of(None if file is None else Path(from_here(file)))
+        explained = policy_test.explain(read, fields, fleet=fleet, overrides=overrides or (), at=at, as_action=own)
+        answer = policy_test.described(*explained)
+    doubts = [] if own else policy_test.doubts(str(answer["request"]["kind"]), target, fleet)
+    if is_live and fields["kind"] in ACTUATED_KINDS and "substrate" not in answer["request"]:
+        doubts.append(f"the plane has no service {target!r}, so it would refuse this request")
     if caller and token is None:
         doubts.append(f"the person and teams of a token {caller!r} are unknown here: only the name and --team match")
-    show_explained(call, explained, {**body, "warnings": doubts})
+    show_explained(call, {**answer, "at": at or None, "live": is_live, "warnings": doubts}, basis)
 
 
 def try_cases(

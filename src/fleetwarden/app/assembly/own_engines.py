@@ -1,0 +1,29 @@
+"""Limits the upkeep of images and snapshots to the services of this host.
+
+A service of another host names its engine as that host sees it, usually the local socket. Here that address is this
+host's engine, which may run a project of the same name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from fleetwarden.app.assembly.substrates import Substrates
+from fleetwarden.domain.fleet import Service
+from fleetwarden.ports.substrates import ImageChange, SnapshotKeeper
+
+__all__ = ["OwnEngines"]
+
+
+class OwnEngines:
+    def __init__(self, substrates: Substrates, is_here: Callable[[Service], bool]) -> None:
+        self._substrates, self._is_here = substrates, is_here
+
+    def image_changes(self, verified: Service) -> Iterator[ImageChange]:
+        return self._substrates.image_changes(verified) if self._is_here(verified) else iter(())
+
+    def expired_images(self, service: Service) -> Iterator[ImageChange]:
+        return self._substrates.expired_images(service) if self._is_here(service) else iter(())
+
+    def snapshot_keeper(self, service: Service) -> SnapshotKeeper | None:
+        return self._substrates.snapshot_keeper(service) if self._is_here(service) else None

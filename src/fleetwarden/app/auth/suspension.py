@@ -1,0 +1,26 @@
+"""Suspended tokens: those of a restored backup that may have been revoked since. An administrator confirms them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["confirm", "suspend", "suspended"]
+
+_FACT = "suspended_tokens"
+
+
+def suspended(tx: Tx) -> frozenset[str]:
+    """The digests of their secrets."""
+    return frozenset(tx.facts.get(_FACT) or ())
+
+
+def suspend(tx: Tx, digests: Collection[str]) -> None:
+    if digests:
+        tx.facts.put(_FACT, sorted(suspended(tx).union(digests)))
+
+
+def confirm(tx: Tx, digests: Collection[str]) -> None:
+    if not (before := suspended(tx)).isdisjoint(digests):
+        tx.facts.put(_FACT, sorted(before.difference(digests)))
