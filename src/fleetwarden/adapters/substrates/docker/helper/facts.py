@@ -1,0 +1,43 @@
+"""How a helper answers the plane: facts as JSON lines, and a failure as an exit code with a cause."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import sys
+from collections.abc import Callable, Mapping
+from typing import Any
+
+__all__ = ["DATABASE_FILE", "DIFFERS", "NO_SOURCE", "UNTOUCHED", "Failure", "Job", "main", "report"]
+
+Job = Mapping[str, Any]
+
+DATABASE_FILE = re.compile(r"(\.(sqlite3?|db|rdb|aof|mdb|duckdb)|/PG_VERSION|/ibdata1|/WiredTiger)$")
+NO_SOURCE = 44  # the snapshot to restore is gone or damaged, and the data is untouched
+UNTOUCHED = 45  # the data could not be set aside, and is untouched
+DIFFERS = 46  # another program has changed the data during a restore
+
+
+class Failure(Exception):
+    """Ends the helper. The message is for a person, and has the service's paths."""
+
+    def __init__(self, cause: str, code: int = 1) -> None:
+        super().__init__(cause)
+        self.code = code
+
+
+def report(**facts: object) -> None:
+    """Print facts. A later line overrides the same fact of an earlier one."""
+    sys.stdout.write(json.dumps(facts) + "\n")
+    sys.stdout.flush()
+
+
+def main(task: Callable[[Job], None], job: Job) -> None:
+    """Run a task in the folder that its job names."""
+    try:
+        os.chdir(job.get("folder", "."))
+        task(job)
+    except (Failure, OSError) as error:
+        sys.stderr.write(" ".join(str(error).encode(errors="replace").decode().splitlines()) + "\n")
+        sys.exit(error.code if isinstance(error, Failure) else 1)

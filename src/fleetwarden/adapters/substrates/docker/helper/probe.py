@@ -1,0 +1,175 @@
+"""The port probe: which TCP ports a container listens on, and how those that speak HTTP answer `GET /`.
+
+It runs in the container's network and process namespaces, so it needs no route and no published port.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import NamedTuple
+
+from fleetwarden.adapters.substrates.docker.helper.facts import Failure, Job, report
+
+__all__ = ["TASKS"]
+
+PORTS_MAX = 16  # the lowest
+GREETING_S, ANSWER_S, ANSWER_BYTES_MAX = 0.2, 5.0, 2**22
+_LISTEN, _ENGINE_DNS = "0A", "127.0.0.11"
+_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
+_DATABASE = re.compile(
+    r"postgres|postmaster|mysqld|mariadbd|redis|valkey|keydb|mongo[ds]|memcached|clickhouse|sqlservr"
+)
+_OTHER_PROTOCOLS = frozenset(
+    (
+        *(21, 22, 23, 25, 53, 110, 139, 143, 389, 445, 465, 554, 587, 636, 853, 993, 995, 1080, 1883, 2222, 3389),
+        *(443, 8443, 9443, 8883, 22000),  # TLS
+        *(1433, 1521, 3306, 5432, 6379, 6432, 9042, 11211, 26257, 27017),  # databases
+        *(2181, 4222, 4369, 5671, 5672, 9092, 25672, 6881, 51413, 25565),
+    )
+)
+
+
+class Listener(NamedTuple):
+    address: str  # at which to reach it
+    program: str | None  # None if its owner is unknown
+
+
+def _sockets() -> Iterator[tuple[str, int, str]]:
+    """Yield the address, port and inode of each listening socket of this network namespace."""
+    for table, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
+        with suppress(FileNotFoundError), open(f"/proc/net/{table}") as rows:
+            for fields in (row.split() for row in rows):
+                if fields[3] == _LISTEN:
+                    digits, port = fields[1].split(":")
+                    words = (int(digits[at : at + 8], 16) for at in range(0, len(digits), 8))
+                    packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
+                    yield socket.inet_ntop(family, packed).removeprefix("::ffff:"), int(port, 16), fields[9]
+
+
+def _owners() -> tuple[dict[str, str], list[str]]:
+    """Return the program of each socket of the container's processes by inode, and the programs that hide theirs."""
+    owners, hidden = {}, []
+    for process in (each for each in os.listdir("/proc") if each.isdecimal() and int(each) != os.getpid()):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            with open(f"/proc/{process}/comm", errors="replace") as name:
+                program = name.read().strip()
+            try:
+                for descriptor in os.listdir(f"/proc/{process}/fd"):
+                    with suppress(FileNotFoundError):
+                        if (target := os.readlink(f"/proc/{process}/fd/{descriptor}")).startswith("socket:["):
+                            owners[target[8:-1]] = program
+            except PermissionError:
+                hidden.append(program)
+    return owners, hidden
+
+
+def _listeners(job: Job) -> dict[int, Listener]:
+    """Return the container's own listeners by port. One on loopback serves only if the network is shared."""
+    sockets = [each for each in _sockets() if each[0] != _ENGINE_DNS]
+    if not job["shared_network"]:
+        sockets = [each for each in sockets if not (each[0].startswith("127.") or each[0] == "::1")]
+    owners, hidden = _owners() if sockets else ({}, [])
+    if hidden and job["shared_network"]:
+        raise Failure("the owners of its sockets are unknown")
+    found = {}
+    for address, port, inode in sorted(sockets, key=lambda each: each[0], reverse=True):  # so that IPv4 wins
+        if inode in owners or hidden:
+            reached_at = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)  # noqa: S104 - nothing is bound
+            found[port] = Listener(reached_at, owners.get(inode, next(filter(_DATABASE.match, hidden), None)))
+    return dict(sorted(found.items())[:PORTS_MAX])
+
+
+def _status(port: int, listener: Listener) -> int:
+    """Return the status of `GET /`, or 0 if the port does not answer in HTTP. The whole answer is read."""
+    answer = b""
+    with suppress(OSError), _connect(listener.address, port) as connection:
+        connection.settimeout(GREETING_S)
+        with suppress(TimeoutError):
+            connection.recv(1)
+            return 0  # it speaks first
+        connection.settimeout(ANSWER_S)
+        connection.sendall(b"GET / HTTP/1.0\r\nUser-Agent: fleetwarden\r\n\r\n")
+        size, deadline = 0, time.monotonic() + ANSWER_S
+        while size < ANSWER_BYTES_MAX and time.monotonic() < deadline and (chunk := connection.recv(65_536)):
+            answer, size = (answer + chunk)[:16], size + len(chunk)
+    return int(found[1]) if (found := _STATUS_LINE.match(answer)) else 0
+
+
+def _connect(address: str, port: int) -> socket.socket:
+    try:
+        return _connected(socket.AF_INET6 if ":" in address else socket.AF_INET, address, port)
+    except OSError:
+        if address != "::1":
+            raise
+        return _connected(socket.AF_INET, "127.0.0.1", port)  # a container may lack IPv6, and the socket takes both
+
+
+def _connected(family: int, address: str, port: int) -> socket.socket:
+    connection = socket.socket(family)
+    try:
+        connection.settimeout(ANSWER_S)
+        connection.connect((address.encode(), port))  # as text, the address would need the idna codec
+    except OSError:
+        connection.close()
+        raise
+    return connection
+
+
+def _awaited_listeners(job: Job, deadline: float) -> dict[int, Listener]:
+    """Return the listeners once they include one of the awaited ports, or any if none is named, or at the deadline."""
+    pause_s = 0.05
+    while True:
+        found = _listeners(job)
+        if found:
+            report(listened=True)
+        if (found.keys() & job["awaited"] if job["awaited"] else found) or time.monotonic() >= deadline:
+            return found
+        time.sleep(pause_s)
+        pause_s = min(1.0, pause_s * 1.1)
+
+
+def listen(job: Job) -> None:
+    """Wait until the container listens, and send nothing."""
+    report(ports=dict.fromkeys(_awaited_listeners(job, time.monotonic() + job["wait_s"]), 0))
+
+
+def ask(job: Job) -> None:
+    """Ask each port that may speak HTTP. A server error is confirmed for `wait_s`, since it may pass."""
+    deadline = time.monotonic() + job["wait_s"]
+    listeners = _awaited_listeners(job, deadline)
+    statuses = dict.fromkeys(listeners, 0)
+    due = [
+        port
+        for port, listener in listeners.items()
+        if port not in _OTHER_PROTOCOLS and port not in job["silent"] and not _DATABASE.match(listener.program or "")
+    ]
+    while due:
+        statuses |= {port: _status(port, listeners[port]) for port in due}
+        due = [port for port in due if statuses[port] >= 500 and time.monotonic() < deadline]
+        time.sleep(2 if due else 0)
+    report(ports=statuses)
+
+
+def writes(job: Job) -> None:
+    """Report whether the container's processes write to a disk within `wait_s`."""
+    before = _written_bytes()
+    time.sleep(job["wait_s"])
+    report(writes=any(count > before.get(process, 0) for process, count in _written_bytes().items()))
+
+
+def _written_bytes() -> dict[str, int]:
+    """Return them by process. A parent's count includes those of its children that have ended."""
+    counts = {}
+    for process in filter(str.isdecimal, os.listdir("/proc")):
+        with suppress(OSError), open(f"/proc/{process}/io") as lines:
+            counts[process] = int(dict(line.split(": ") for line in lines)["write_bytes"])
+    return counts
+
+
+TASKS: Mapping[str, Callable[[Job], None]] = {each.__name__: each for each in (listen, ask, writes)}

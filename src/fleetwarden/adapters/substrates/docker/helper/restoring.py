@@ -1,0 +1,198 @@
+"""Compare a folder of live data with its snapshot, and put back the entries that differ.
+
+A restore can be killed and run again. It removes an entry only if the set-aside copy has that entry, and gives a new
+file its name only once it is whole. So whatever is in neither copy was written by somebody else, and is left alone.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+
+from fleetwarden.adapters.substrates.docker.helper import files
+from fleetwarden.adapters.substrates.docker.helper.copies import Copy
+from fleetwarden.adapters.substrates.docker.helper.copying import opened_if_folder
+from fleetwarden.adapters.substrates.docker.helper.facts import Failure
+from fleetwarden.adapters.substrates.docker.helper.files import Entry, kind
+from fleetwarden.adapters.substrates.docker.helper.folders import Folder, entry_at, joined
+
+__all__ = ["Restore", "differences"]
+
+PARTIAL = ".fleetwarden-restore"  # the name of a file while it is written
+OVERWRITING = "overwriting"  # in the set-aside copy: a mounted file may be half written
+
+
+def _names(folder: Folder, path: str, *descriptors: int | None) -> list[str]:
+    listed = (folder.scope.names(path, each) for each in descriptors if each is not None)
+    return sorted({name for names in listed for name in names})
+
+
+def _has_content_of(live: Entry, status: os.stat_result, stored: Entry, copy: Copy, path: str) -> bool:
+    """Whether a live entry has the content of its stored copy, whose path in `copy` is `path`."""
+    row = copy.row(path)
+    return (row is not None and row.signature == files.signature(status)) or files.same_content(live, status, stored)
+
+
+def differences(folder: Folder, snapshot: Copy) -> Iterator[tuple[str, int]]:
+    """Yield each path whose existence, content, owner or mode differs from the snapshot, with its live size in kB.
+
+    Times and sockets do not count, since any start of a service changes them.
+    """
+
+    def visit(live: Entry | None, stored: Entry | None, path: str) -> Iterator[tuple[str, int]]:
+        now, then = live and live.status(), stored and stored.status()
+        if {kind(now), kind(then)} <= {0, stat.S_IFSOCK}:
+            return
+        if live is None or stored is None or now is None or then is None:
+            yield path, now.st_blocks // 2 if now else 0
+        elif _access(now) != _access(then) or not _has_content_of(
+            live, now, stored, snapshot, joined(folder.number, path)
+        ):
+            yield path, now.st_blocks // 2
+        with opened_if_folder(live) as left, opened_if_folder(stored) as right:
+            for name in _names(folder, path, left, right):
+                yield from visit(_within(left, name), _within(right, name), joined(path, name))
+
+    if folder.scope.is_empty:
+        return
+    if not os.path.lexists(folder.real):
+        yield "", 0
+        return
+    with entry_at(folder.real) as live, entry_at(snapshot.path(folder.number)) as stored:
+        yield from visit(live, stored, "")
+
+
+def _access(status: os.stat_result) -> tuple[int, int, int]:
+    return status.st_mode, status.st_uid, status.st_gid
+
+
+def _within(folder: int | None, name: str) -> Entry | None:
+    return None if folder is None else Entry(folder, name)
+
+
+class Restore:
+    """Makes `folder` equal to `snapshot`. `aside` has the present data.
+
+    `mounted` are the copier's paths that containers have mounted on their own, whose inodes have to stay.
+    """
+
+    def __init__(self, folder: Folder, snapshot: Copy, aside: Copy, mounted: Collection[str]) -> None:
+        self._folder, self._snapshot, self._aside, self._mounted = folder, snapshot, aside, mounted
+        self._first_names: dict[int, str] = {}  # by the inode in the snapshot of a file with several names
+        self._claimed: set[tuple[int, int]] = set()  # the live inodes with several names that stay
+        self._resumes_overwrite = aside.has(OVERWRITING)
+
+    def run(self) -> None:
+        folder = self._folder
+        if folder.scope.is_empty:
+            return
+        os.makedirs(os.path.dirname(folder.real), exist_ok=True)
+        with (
+            entry_at(folder.real) as live,
+            entry_at(self._snapshot.path(folder.number)) as stored,
+            entry_at(self._aside.path(folder.number)) as aside,
+        ):
+            self._visit(live, stored, aside, "")
+        for path in folder.mount_points():
+            files.flush(joined(folder.real, path))
+
+    def _visit(self, live: Entry, stored: Entry | None, aside: Entry | None, path: str) -> None:
+        now, then = live.status(), stored and stored.status()
+        try:
+            if stored is None or then is None:
+                self._remove(live, aside, path)
+            elif stat.S_ISDIR(then.st_mode):
+                if kind(now) == stat.S_IFDIR or self._remove(live, aside, path):
+                    self._restore_folder(live, stored, then, aside, path)
+            else:
+                self._restore_file(live, stored, then, aside, path)
+        except OSError as error:
+            raise Failure(f"{self._folder.name(path)}: {error.strerror}") from error
+
+    def _restore_folder(self, live: Entry, stored: Entry, then: os.stat_result, aside: Entry | None, path: str) -> None:
+        with suppress(FileExistsError):
+            os.mkdir(live.name, 0o700, dir_fd=live.folder)
+        with live.opened() as folder, stored.opened() as source, opened_if_folder(aside) as kept:
+            files.remove(Entry(folder, PARTIAL))
+            names = _names(self._folder, path, folder, source)
+            wanted = set(os.listdir(source))
+            for name in sorted(names, key=wanted.__contains__):  # removals first, to make room
+                self._visit(Entry(folder, name), Entry(source, name), _within(kept, name), joined(path, name))
+        if files.metadata(live, os.lstat(live.path)) != files.metadata(stored, then):
+            files.apply_metadata(stored, then, live)
+
+    def _restore_file(self, live: Entry, stored: Entry, then: os.stat_result, aside: Entry | None, path: str) -> None:
+        """Restore any entry but a folder."""
+        now, own = live.status(), joined(self._folder.number, path)
+        row = self._snapshot.row(own)
+        is_linked = then.st_nlink > 1 if row is None else row.linked
+        first = self._first_names.get(then.st_ino) if is_linked else None
+        is_mounted = not path or joined(self._folder.real, path) in self._mounted
+        if now is not None and is_mounted and kind(now) == kind(then) == stat.S_IFREG:
+            self._overwrite(live, now, stored, then, aside, path)
+        elif first is not None:
+            if now is not None and os.path.samestat(now, os.lstat(first)):
+                return
+            if self._is_intact(live, now, stored, then, own) or self._remove(live, aside, path):
+                files.remove(live)
+                with suppress(FileExistsError):
+                    os.link(first, live.name, dst_dir_fd=live.folder, follow_symlinks=False)
+        elif not self._stays(live, now, stored, then, own):
+            if not (self._is_intact(live, now, stored, then, own) or self._remove(live, aside, path)):
+                return
+            files.remove(live)
+            files.create(stored, then, partial := Entry(live.folder, PARTIAL))
+            if live.status() is None:  # else a writer has just created it
+                os.rename(PARTIAL, live.name, src_dir_fd=live.folder, dst_dir_fd=live.folder)
+            files.remove(partial)
+        if is_linked:
+            self._first_names.setdefault(then.st_ino, joined(self._folder.real, path))
+
+    def _is_intact(
+        self, live: Entry, now: os.stat_result | None, stored: Entry, then: os.stat_result, own: str
+    ) -> bool:
+        """Whether the live entry equals the snapshot's in all but its other names."""
+        if now is None or files.metadata(live, now) != files.metadata(stored, then):
+            return False
+        return _has_content_of(live, now, stored, self._snapshot, own)
+
+    def _stays(self, live: Entry, now: os.stat_result | None, stored: Entry, then: os.stat_result, own: str) -> bool:
+        """Whether the live entry is intact, and is not also the file of another name, which the snapshot has apart."""
+        if now is None or (now.st_dev, now.st_ino) in self._claimed:
+            return False
+        if not self._is_intact(live, now, stored, then, own):
+            return False
+        if now.st_nlink > 1:
+            self._claimed.add((now.st_dev, now.st_ino))
+        return True
+
+    def _overwrite(
+        self, live: Entry, now: os.stat_result, stored: Entry, then: os.stat_result, aside: Entry | None, path: str
+    ) -> None:
+        """Restore a file in place, so that its mount stays valid."""
+        self._claimed.add((now.st_dev, now.st_ino))
+        if self._is_intact(live, now, stored, then, joined(self._folder.number, path)):
+            return
+        if self._resumes_overwrite or self._is_set_aside(live, now, aside, path):
+            self._aside.write(OVERWRITING)
+            files.patch(stored, then, live)
+
+    def _is_set_aside(self, live: Entry, now: os.stat_result, aside: Entry | None, path: str) -> bool:
+        own = joined(self._folder.number, path)
+        return aside is not None and _has_content_of(live, now, aside, self._aside, own)
+
+    def _remove(self, live: Entry, aside: Entry | None, path: str) -> bool:
+        """Remove what the set-aside copy has of an entry, and return whether the name is free."""
+        if (now := live.status()) is None:
+            return True
+        if stat.S_ISDIR(now.st_mode):
+            with live.opened() as folder, opened_if_folder(aside) as kept:
+                for name in _names(self._folder, path, folder):
+                    self._remove(Entry(folder, name), _within(kept, name), joined(path, name))
+            with suppress(OSError):  # it is a mount point or not empty, which the comparison reports afterwards
+                os.rmdir(live.name, dir_fd=live.folder)
+        elif stat.S_ISSOCK(now.st_mode) or self._is_set_aside(live, now, aside, path):
+            files.remove(live)
+        return live.status() is None
