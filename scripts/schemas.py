@@ -68,7 +68,8 @@ def fleet() -> Schema:
             snapshot={
                 "anyOf": [
                     listed(TEXT),
-                    block("paths", paths=listed(TEXT), max_mb=COUNT, keep=COUNT, timeout_s=SECONDS, image=TEXT),
+                    {"enum": ["off", False]},
+                    block(paths=listed(TEXT), max_mb=COUNT, keep=COUNT, timeout_s=SECONDS, image=TEXT),
                 ]
             },
         ),

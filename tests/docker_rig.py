@@ -7,12 +7,14 @@ import subprocess
 import sys
 import tempfile
 import uuid
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.client.helpers import helper_image
 from tests.acceptance.cli.world import eventually
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -171,14 +173,22 @@ class Rig:
             finally:
                 process.kill()
 
+    def helper_image(self):
+        """The image in which a plane of this interpreter runs its helpers."""
+        with closing(Engine({"DOCKER_HOST": self.address})) as engine:
+            return helper_image(engine)
+
     def broken_image(self):
         return self.build("localhost/broken:1", 'CMD ["sh", "-c", "echo bad release; exit 3"]')
 
     def names(self):
-        return sorted(self.docker("ps", "--all", "--format={{.Names}}").split())
+        """Without the helpers that come and go beside a rollout."""
+        names = self.docker("ps", "--all", "--format={{.Names}}").split()
+        return sorted(name for name in names if not name.startswith(("fleetwarden-probe-", "fleetwarden-remove-")))
 
     def volumes(self):
-        return sorted(self.docker("volume", "ls", "--quiet").split())
+        """Without the one that has the files of all snapshots."""
+        return sorted(set(self.docker("volume", "ls", "--quiet").split()) - {"fleetwarden-snapshots"})
 
     def version(self, name):
         return self._output_of(name, "echo $VERSION")

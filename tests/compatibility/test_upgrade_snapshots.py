@@ -29,7 +29,7 @@ def await_verdict(world):
     wait_for(lambda: world.ask("/services/shop-web/rollout")["done"], lambda: world.run("status").out)
 
 
-def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(world, notes, upgrade, release):
+def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(world, notes, upgrade):
     before = notes.up()
     notes.push(f"echo 4 >>/data/db/rows; {SERVES}")
     assert notes.ended("deploy") == ["succeeded"]
@@ -41,9 +41,8 @@ def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(wor
     aside, _, first = copies = notes.copies()
     assert [(each["complete"], each["size_bytes"] > 0) for each in copies] == [(True, True)] * 3
     assert [each["replaced"] for each in copies] == [True, False, False]
-    if release == "0f54cea1":  # it did not record whether the failed release had taken writes
-        assert [each["unique_writes"] for each in copies] == [True, False, False]
-        assert aside["id"] in world.run("doctor").out
+    assert [each["unique_writes"] for each in copies] == [True, False, False]
+    assert aside["id"] in world.run("doctor").out
     assert (ran := world.run("snapshots", "restore", "shop-web", first["id"], "--wait")).code == 0, ran
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
@@ -107,7 +106,7 @@ def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_sna
     rig.docker("exec", "--detach", copier, "touch", "/tmp/go")
     assert (notes.ended("deploy"), notes.running()) == (["succeeded"], {"shop-web-1": "2"})
     await_verdict(world)
-    rig.docker("tag", IMAGE, "localhost/held-cp")  # the restore copies too, and must not wait
+    rig.docker("tag", rig.helper_image(), "localhost/held-cp")  # the upgrade step: the image needs Python
     [copy] = notes.copies()
     assert (ran := world.run("snapshots", "restore", "shop-web", copy["id"], "--wait")).code == 0, ran
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})

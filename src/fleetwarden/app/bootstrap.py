@@ -464,6 +464,8 @@ class Plane:
             reconciler_lease=self._reconciler_lease,
             image_changes=engines.image_changes,
             expired_images=engines.expired_images,
+            equals_snapshot=engines.equals_snapshot,
+            probe_ports=engines.probe_ports,
             snapshot_keeper=engines.snapshot_keeper,
         )
 

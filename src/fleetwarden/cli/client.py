@@ -8,8 +8,8 @@ Authorization header.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -27,7 +27,7 @@ from fleetwarden.domain.errors import (
 )
 
 if TYPE_CHECKING:
-    from http.client import HTTPConnection
+    from http.client import HTTPConnection, HTTPResponse
     from pathlib import Path
     from ssl import SSLContext
 
@@ -100,13 +100,7 @@ class PlaneClient:
         body: Mapping[str, object] | bytes | None = None,
     ) -> Answered:
         """Send one request."""
-        wanted = {name: value for name, value in (query or {}).items() if value is not None}
-        target = f"{self._path}{PREFIX}{path}" + (f"?{urlencode(wanted)}" if wanted else "")
-        headers = {"Accept": "application/json"}
-        if token := (self._token if isinstance(self._token, str) else self._token()).strip():
-            if not (token.isascii() and token.isprintable()):
-                raise Misconfigured("the token contains a line break or an invalid character", hint="copy it again")
-            headers["Authorization"] = f"Bearer {token}"
+        target, headers = self._target(path, query), self._headers()
         sent = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         if sent is not None:
             headers["Content-Type"] = "application/json"
@@ -118,9 +112,41 @@ class PlaneClient:
             raise NotAPlane(self.url, f"status {status}, not JSON")
         return Answered(status, payload, date)
 
+    def download(self, path: str, query: Mapping[str, object]) -> Iterator[bytes]:
+        """GET a body of any size. Raises like `get`, also if the body is cut short."""
+        with self._response("GET", self._target(path, query), None, self._headers()) as response:
+            if response.status >= 400:
+                raise as_error(response.status, decoded(response.read(ANSWER_MAX), self.url), self.url)
+            while chunk := response.read(2**18):
+                yield chunk
+
+    def _target(self, path: str, query: Mapping[str, object] | None) -> str:
+        wanted = {name: value for name, value in (query or {}).items() if value is not None}
+        return f"{self._path}{PREFIX}{path}" + (f"?{urlencode(wanted)}" if wanted else "")
+
+    def _headers(self) -> dict[str, str]:
+        headers = {"Accept": "application/json"}
+        if token := (self._token if isinstance(self._token, str) else self._token()).strip():
+            if not (token.isascii() and token.isprintable()):
+                raise Misconfigured("the token contains a line break or an invalid character", hint="copy it again")
+            headers["Authorization"] = f"Bearer {token}"
+        return headers
+
     def _exchange(
         self, method: str, target: str, sent: bytes | None, headers: dict[str, str]
     ) -> tuple[int, bytes, Any]:
+        with self._response(method, target, sent, headers) as response:
+            content = response.read(ANSWER_MAX + 1)
+            if len(content) > ANSWER_MAX:
+                raise FleetError(
+                    f"the response of {self.url} is over {ANSWER_MAX // 2**20} MiB", hint="narrow the request"
+                )
+            return response.status, content, _date(response.getheader("Date"))
+
+    @contextmanager
+    def _response(
+        self, method: str, target: str, sent: bytes | None, headers: dict[str, str]
+    ) -> Iterator[HTTPResponse]:
         from http.client import HTTPException
 
         connection = self._connection()
@@ -132,12 +158,7 @@ class PlaneClient:
             response = connection.getresponse()
             if response.status < 400 and response.getheader(PLANE_HEADER) is None:  # an error may come from a proxy
                 raise NotAPlane(self.url, f"status {response.status}, no header {PLANE_HEADER}")
-            content = response.read(ANSWER_MAX + 1)
-            if len(content) > ANSWER_MAX:
-                raise FleetError(
-                    f"the response of {self.url} is over {ANSWER_MAX // 2**20} MiB", hint="narrow the request"
-                )
-            return response.status, content, _date(response.getheader("Date"))
+            yield response
         except TimeoutError as error:
             raise self._lost(method, connected, f"no answer within {self._timeout_s:.0f} s") from error
         except (OSError, HTTPException) as error:

@@ -38,6 +38,7 @@ __all__ = [
     "Inactive",
     "InstanceStatus",
     "InvalidEntry",
+    "Listening",
     "Mode",
     "ObservedInstance",
     "ObservedService",
@@ -529,14 +530,25 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     node_lost: bool = False  # down only because its node is not ready, which says nothing about its revision
     lacks_data: bool = False  # down, and its next start would be without its data folder
     version_label: str = ""  # of its image
-    # These two are probed only without a health check: see `domain.rollouts.port_check`.
-    open_port: int | None = None  # a published port on which this run has answered
-    closed_ports: tuple[int, ...] = ()  # its published ports, if all of them refuse connections
+    ports: Mapping[int, int] | None = None  # as in `Listening`, if the port probe has an answer from this run
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
     quiet_until: Micros = 0  # it is stopped for a snapshot, which is no outage before then
     allowance_s: float = 0.0
     protected: bool = False  # only a person may have it stopped
     yields_to_fix: bool = False  # its allowance holds no deploy, since it was put back on data that has changed
+
+
+class Listening(Record):
+    """How a revision has answered the port probe. See `domain.rollouts.serving`."""
+
+    revision: Revision
+    ports: Mapping[int, int]  # those that it listens on, each with the status of `GET /`, or 0 without HTTP
+    published: tuple[int, ...] = ()
+
+    @property
+    def awaited(self) -> tuple[int, ...]:
+        """The ports of which its successor has to open one. If there are none, any port will do."""
+        return tuple(port for port in self.published if port in self.ports)
 
 
 class RestorePoint(Record, gc=False):
@@ -579,7 +591,7 @@ class ObservedService(Record, gc=False):
     stopped_from: int | None = None  # its count before our stop, where the workload records it
     revisions: tuple[Revision, ...] = ()  # those that the substrate has stored, the last one started first
     recycling: tuple[Revision, ...] = ()  # those of them whose replicas have repeatedly exited with 0 after serving
-    listened: tuple[Revision, ...] = ()  # those of them that have answered on a published port
+    listened: tuple[Listening, ...] = ()  # the best answer of each that the port probe has seen
     deployable: tuple[Revision, ...] = ()  # what a deploy of their version would run now, where the substrate decides
     withheld: str = ""  # the declared definition that its last start left out
     ready_in_rollout: int | None = None  # the fewest replicas that stay ready while all are replaced, where known
@@ -601,7 +613,8 @@ class ObservedService(Record, gc=False):
     needs_volume: bool = False  # it depends on a workload that can, or names a database
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
     restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
-    snapshots: tuple[str, ...] | None = None  # the ids of the stored copies of its data, if it declares any
+    snapshots: tuple[str, ...] | None = None  # the ids of the stored copies of its data, where those are known
+    snapshot_paths: tuple[str, ...] = ()  # those that a deploy would copy
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
     pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled
     lost_data_at: Micros | None = None  # it seems to have started then without its data, as `warning` explains

@@ -60,7 +60,7 @@ SNAPSHOT_VERBS = frozenset({Verb.STOP_ALL, Verb.RUN_TASK, Verb.TIDY, Verb.START_
 class Task(StrEnum):
     """The work that a helper container does on the data of a snapshot."""
 
-    CHECK = auto()  # that the data can be copied and restored, and that there is room
+    CHECK = auto()  # that the data can be copied and restored; before a deploy, this is also the first pass of the copy
     COPY = auto()  # copy the data into a new snapshot
     RESTORE = auto()  # put the data of a snapshot back; this is not `Verb.RESTORE`, which puts an old container back
 

@@ -16,7 +16,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.registry.labels import LabelRequests
 from fleetwarden.domain.registry.substrates import SubstrateParser
-from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.evidence import EvidenceSource
@@ -34,6 +34,7 @@ __all__ = [
     "ImageKeeper",
     "ImagePlanner",
     "KeepAdvice",
+    "PortProber",
     "ReplicaUsage",
     "ReplicaUsageSource",
     "SnapshotKeeper",
@@ -188,6 +189,14 @@ class ChangeWatcher(Protocol):
 
 
 @runtime_checkable
+class PortProber(Protocol):
+    """Optional part of a `Substrate` that can see how replicas without a health check answer on their ports."""
+
+    def probe_ports(self, service: Service, /) -> bool:
+        """Begin a probe unless one is recent. Return whether observations still lack its answer. This never waits."""
+
+
+@runtime_checkable
 class SnapshotKeeper(Protocol):
     """Optional part of a `Substrate` whose rollouts can copy data. Its calls may raise Retryable."""
 
@@ -197,6 +206,18 @@ class SnapshotKeeper(Protocol):
         """The latest first."""
 
     def remove_snapshot(self, service: Service, snapshot: Snapshot, /) -> None: ...
+
+    def take_snapshot(self, service: Service, snapshot: str, /) -> None:
+        """Begin a copy with this id, without stopping the service. The list shows when it is complete or has failed."""
+
+    def equals_snapshot(self, service: Service, snapshot: str, /) -> bool:
+        """Whether the live data is known to equal the copy. This takes a bounded time, and never raises."""
+
+    def snapshot_files(self, service: Service, snapshot: Snapshot, path: str, /) -> Listing:
+        """List a folder of a copy, by its absolute path in the service. Raises NotFound."""
+
+    def export_snapshot(self, service: Service, snapshot: Snapshot, path: str, /) -> Iterator[bytes]:
+        """Return a file or folder of a copy as a tar stream. Raises NotFound before the stream begins."""
 
 
 @runtime_checkable

@@ -5,13 +5,23 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-__all__ = ["UNIQUE_WRITES", "size_of", "state_of", "taken_before", "time_of"]
+__all__ = ["UNIQUE_WRITES", "in_units", "left_out_of", "size_of", "state_of", "taken_before", "time_of"]
 
 UNIQUE_WRITES = "may hold writes that exist nowhere else"
+_OCCASIONS = {
+    "deploy": "before a deploy",
+    "restore": "before a restore",
+    "request": "on request",
+    "files": "from outside its volumes",
+}
 
 
 def taken_before(snapshot: Mapping[str, Any]) -> str:
-    return "before a restore" if snapshot["replaced"] else "before a deploy"
+    return _OCCASIONS[snapshot["occasion"]]
+
+
+def left_out_of(snapshot: Mapping[str, Any]) -> list[str]:
+    return [f"No copy of {path}: {reason}." for path, reason in snapshot["left_out"].items()]
 
 
 def time_of(snapshot: Mapping[str, Any]) -> str:
@@ -23,13 +33,17 @@ def size_of(snapshot: Mapping[str, Any]) -> str:
     """A snapshot that has not been measured has no size."""
     if (size := snapshot.get("size_bytes")) is None:
         return "unknown"
+    return in_units(size)
+
+
+def in_units(size: int) -> str:
     for unit, factor in (("GB", 1e9), ("MB", 1e6)):
         if size >= factor:
             return f"{size / factor:,.1f} {unit}"
-    return f"{size / 1e3:.0f} kB"
+    return f"{size / 1e3:.0f} kB" if size >= 1000 else f"{size} B"
 
 
 def state_of(snapshot: Mapping[str, Any]) -> str:
     if not snapshot.get("complete", True):
-        return "incomplete"
+        return f"failed: {snapshot['failure']}" if snapshot.get("failure") else "incomplete"
     return f"complete; {UNIQUE_WRITES}" if snapshot.get("unique_writes") else "complete"

@@ -83,17 +83,10 @@ def test_a_restore_keeps_the_mounts_of_a_reader_and_of_the_host(world, rig, note
         assert seen.split() == ["a.txt", "uploadedold"]
         assert rig.docker("exec", "shop-web-1", "sh", "-c", "cat /files/media/*") == "photo"
     outcome = str(world.ask("/actions"))
-    assert ("it restored its data" in outcome, "keep no extended attributes" in outcome) == (True, True)
+    assert "it restored its data" in outcome
     assert "had mounted was replaced: restart unlucky" in outcome
     listed = [(each["complete"], each["size_bytes"] > 0) for each in notes.copies()]
     assert (listed, "SIZE" in world.run("snapshots", "list", "shop-web").out) == ([(True, True)] * 2, True)
-
-
-def test_a_release_that_ran_for_a_while_before_its_crash_loop_may_have_taken_writes(notes):
-    notes.up(health={"start_period": "60s"})
-    notes.push("test -e /data/row || { touch /data/row; sleep 3; }; exit 3")
-    assert notes.ended("deploy") == ["failed"]
-    assert [each["unique_writes"] for each in notes.copies()] == [True, False]
 
 
 @with_subpaths

@@ -49,11 +49,13 @@ class Notes:
         declared=(),
         volumes=(),
         health=(),
+        grace="1s",
     ):
         self.images.push("shop", "latest", "1", command)
-        service = {"image": self.images.shop, "network_mode": "none", "stop_grace_period": "1s", "restart": "always"}
+        service = {"image": self.images.shop, "network_mode": "none", "restart": "always"}
+        service |= {"stop_grace_period": grace} if grace else {}
         service |= {"volumes": volumes or ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
-        labels = service["labels"] | {"fleetwarden.rollout": json.dumps({"snapshot": snapshot})}
+        labels = service["labels"] | ({"fleetwarden.rollout": json.dumps({"snapshot": snapshot})} if snapshot else {})
         services = {"web": service | {"labels": labels, "healthcheck": HEALTH | dict(health)}} | (
             {"worker": service} if worker else {}
         )
@@ -168,12 +170,10 @@ def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(wo
 
 def with_held_restores(rig, **rollout):
     """The entry of shop-web, whose restores end once their volume has the file `go`."""
-    hold = "case $4 in restore) until test -e /fleetwarden/to/go; do sleep 0.2; done; esac"
-    shell = f'#!/bin/sh\n/bin/sh "$@" || exit\n{hold}\n'
-    install = 'mkdir -p /usr/local/bin; cd /usr/local/bin; printf %s "$0" >sh; chmod +x sh'
-    rig.docker("run", "--name=slow", "--network=none", IMAGE, "sh", "-c", install, shell)
-    rig.docker("commit", "--change=ENV PATH=/usr/local/bin:/bin", "slow", image := "localhost/slow-shell")
-    rig.docker("rm", "slow")
+    hold = "for task; do :; done; test $task != restore || until ls /fleetwarden/store/*/go; do sleep 0.2; done"
+    install = f"""printf '%s\\n' '#!/bin/sh' '/usr/local/bin/python3 "$@" || exit' '{hold}' >/bin/python3"""
+    steps = (f"FROM {rig.helper_image()}", f"COPY --from={IMAGE} /bin /bin", "ENV PATH=/bin")
+    image = rig.build("localhost/held-copier", "\n".join((*steps, f"RUN {install}; chmod +x /bin/python3")))
     entry = {"name": "shop-web", "docker": {"compose": {"project": "shop", "service": "web"}}, "follow": "digest"}
     return entry | {"rollout": {"snapshot": {"paths": ["/data"], "image": image}, **rollout}}
 
@@ -313,7 +313,7 @@ def test_nothing_starts_while_a_full_disk_holds_the_restore(world, rig, notes):
     with rig.small_disk(32) as resize:
         before = notes.up()
         notes.push(f"{CONVERTS}; cat /dev/zero >>/data/large; exit 3")
-        wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
+        wait_for(lambda: "no space left" in str(world.ask("/incidents")).lower(), lambda: str(world.ask("/actions")))
         assert not rig.docker("ps", "--quiet", "--filter=name=shop-web")
         assert notes.on_data("cat /data/1/db/rows", notes.copies()[-1]["volume"]).split() == ["1", "2", "3"]
         resize(128)
@@ -332,7 +332,7 @@ def test_an_older_snapshot_can_be_removed_to_make_room_for_a_restore(world, rig,
         rig.docker("run", *left_behind, IMAGE, "true")
         notes.on_data("rm /data/old")
         notes.push("test -e /data/large || head -c 60m /dev/zero >/data/large; exit 3", "3")
-        wait_for(lambda: "No space left" in str(world.ask("/incidents")), lambda: str(world.ask("/actions")))
+        wait_for(lambda: "no space left" in str(world.ask("/incidents")).lower(), lambda: str(world.ask("/actions")))
         for each in (each for each in notes.copies() if each != older):
             assert "needs this snapshot" in world.run("snapshots", "remove", "shop-web", each["id"]).err
         eventually(lambda: int(notes.read("df -Pm /data").split()[-3]) > 30)  # a partial copy does not stay

@@ -4,7 +4,7 @@ import json
 from datetime import UTC, datetime
 
 from fleetwarden.testing.system import START
-from tests.histories.guarantees.story import PROCESS, WINDOW_S
+from tests.histories.guarantees.story import COMPOSE, PROCESS, WINDOW_S
 
 JOBS_PER_REPLICA = 10
 
@@ -29,7 +29,7 @@ def entry(story, shape, version, *, mistyped=False, **substrate):
         "follow": shape.released_by == "follow" and follow,
         "replcias": mistyped and shape.replicas,
         "depends_on": shape.declares_need and shape.needs and [shape.needs],
-        "rollout": dict(shape.rollout) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),
+        "rollout": _rollout(story, shape) | ({"steps": [1], "pause_s": shape.pause_s} if shape.pause_s else {}),
         "scaling": shape.autoscaled and scaling | {"scale_up_step": 6, "cooldown_up_s": 15},
     }
     return {"name": shape.name, **substrate} | {key: value for key, value in optional.items() if value}
@@ -40,6 +40,18 @@ def _window(story):
         return {}
     ends = (datetime.fromtimestamp(START / 1e6 + story.window_at + after_s, UTC) for after_s in (0, WINDOW_S))
     return {"maintenance_window": {"hours": "-".join(f"{end:%H:%M}" for end in ends)}}
+
+
+def _rollout(story, shape):
+    """A shape with a snapshot declares nothing if the default takes it. Any other switches snapshots off."""
+    rollout = dict(shape.rollout)
+    if "snapshot" not in rollout:
+        return rollout | ({"snapshot": "off"} if story.platform == COMPOSE and shape.volume else {})
+    members = [story.shape(name) for name in story.application(shape.name)]
+    keeps_serving = any(each.replicas > 1 or each.autoscaled or "order" in dict(each.rollout) for each in members)
+    if not (keeps_serving or shape.declares_paths):
+        del rollout["snapshot"]
+    return rollout
 
 
 def write(folder, story, entries, webhook, *, phone=None):

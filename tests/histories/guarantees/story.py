@@ -69,6 +69,7 @@ class Shape:
     saves_s: int = 0  # it needs so long to save its data when it is stopped, and declares no stop timeout
     sidecar: bool = False  # it shares the network namespace of the service that it needs
     rollout: tuple[tuple[str, object], ...] = ()  # further keys of its block
+    declares_paths: bool = False  # of its snapshot, even where the default would take the same one
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
     own_image: bool = False  # such a job has another image, which is released in one set with that service's
     own_tag: str = ""  # that image has this tag, in the service's repository
@@ -213,7 +214,7 @@ OF_RELEASES = {
     "job_recreate": _compose("Compose replaces the container of its job, without starting it", 0, like="prune"),
     "recreate": _compose("Compose removes its containers, and then creates equal ones", 0),
     "job_create": _compose("Compose pulls and creates its job, without starting it", 0, like="prune"),
-    "volume_prune": _compose("unused volumes are removed, and with them its snapshots", 0, like="prune"),
+    "volume_prune": _compose("a person removes the unused volumes, and with them its snapshots", 0, like="prune"),
     "rejected_write": _compose(
         "the value is (n, seconds): the engine rejects the plane's nth write, and its repeats for so long",
         0,
@@ -274,7 +275,7 @@ def generate(seed, platform=None, *, span_s=600, kinds=KINDS):
 
 def _perhaps_with_snapshot(shape, random):
     stops_first = not (shape.pause_s or "order" in dict(shape.rollout) or shape.auto_remove or shape.selected)
-    if shape.volume and shape.bind != "ro" and stops_first and random.random() < 0.5:
+    if shape.volume and shape.bind != "ro" and stops_first and random.random() < 0.8:
         return replace(shape, rollout=(*shape.rollout, ("snapshot", ("/data",))))
     return shape
 

@@ -874,7 +874,9 @@ def test_an_image_that_swarm_has_failed_to_pull_twice_waits_for_a_person():
 
 def test_no_member_migrates_while_the_one_with_the_snapshot_is_stopped():
     events = (3, "stop", "web", 400), (70, "release", "web", 0, "migrates")
-    with SimulatedWorld(story := application(*events, job=True, snapshot=True)) as world:
+    story = application(*events, job=True, snapshot=True)
+    story = replace(story, shapes=tuple(replace(each, declares_paths=True) for each in story.shapes))
+    with SimulatedWorld(story) as world:
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
         assert [each.get("schema") for each in world.managed.volumes.values()] == [0]

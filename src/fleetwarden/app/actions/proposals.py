@@ -24,7 +24,15 @@ from fleetwarden.controllers.state.applications import application_to_roll_back,
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import describe_pin
 from fleetwarden.controllers.state.versions import restorable
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionDecision, ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.domain.actions import (
+    ACTUATED_KINDS,
+    ActionDecision,
+    ActionRequest,
+    Kind,
+    OutboxRecord,
+    Revision,
+    Source,
+)
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
@@ -40,7 +48,7 @@ from fleetwarden.domain.rollouts.releases import APPROVAL, History, Origin, Rele
 from fleetwarden.domain.rollouts.revisions import AS_BEFORE
 from fleetwarden.domain.rollouts.rollback import Escalate, Restorable, Target, as_observed, checked, stable
 from fleetwarden.domain.rollouts.rollback_decision import writes_at_stake
-from fleetwarden.domain.rollouts.versions import RUN_JOB_BY_HAND, SNAPSHOT
+from fleetwarden.domain.rollouts.versions import DATA, RUN_JOB_BY_HAND, SNAPSHOT, DataChoice
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.updates.sets import may_be_job
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -115,7 +123,7 @@ class ProposalOperations:
         require(caller, Role.ADMIN if break_glass else Role.OPERATOR, service.group)
         inner = key_of(caller.person, key) if key else self._ids.new()
         if (before := self._store.read(lambda tx: tx.decisions.by_key(inner))) is not None:
-            repeated = {**_left_out(kind, params, before.request), **params}
+            repeated = {**_left_out(kind, params, before.request), **_without_choice(kind, params)}
             named, given = str(before.request.params.get("version")), str(params.get("version"))
             if "@" not in given and same_tag(given, named):
                 repeated["version"] = named  # its tag was resolved
@@ -169,8 +177,9 @@ class ProposalOperations:
             seen = self._seen(service) if as_before or service.count_as_found else None
             count = service.replicas if seen is None else start_count(service, seen)
             return {**params, "replicas": (seen.stopped_from or seen.total or count) if seen and as_before else count}
+        choice, params = _choice(kind, params), _without_choice(kind, params)
         if kind == Kind.ROLLBACK and not _names_revision(params):
-            params = {**params, **self._stable(service)}
+            params = {**params, **self._stable(service, choice)}
         if not isinstance(version := params.get("version"), str) or params.keys() & {revisions.DEFINITION, "image"}:
             return dict(params)
         if kind == Kind.ROLLBACK:
@@ -182,7 +191,7 @@ class ProposalOperations:
             return {**params, "version": resolved(version, service, lambda: self._seen(service), self._registry)}
         return dict(params)
 
-    def _stable(self, service: Service) -> Mapping[str, JsonValue]:
+    def _stable(self, service: Service, choice: DataChoice | None) -> Mapping[str, JsonValue]:
         """Return the parameters of the default rollback.
 
         Raises Refused if there is none or the running version came from a rollback, and Conflict while an action other
@@ -210,7 +219,7 @@ class ProposalOperations:
         unfinished = (each for each in history.releases if each.runs and not (each.is_rollback and each.partial))
         current, running = next(unfinished, history.current), running_revisions(seen)
         leaving = current.revision if current else next(iter(running), revisions.declared(service, service.version))
-        copied = self._store.read(lambda tx: _copy_to_restore(tx, history, seen))
+        copied = self._store.read(lambda tx: _copy_to_restore(tx, history, seen, choice))
         target = checked(stable(history, leaving, service, known), service, seen)
         if current is not None and current.origin is Origin.ROLLBACK:
             target = Escalate(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
@@ -259,7 +268,9 @@ class ProposalOperations:
         key: str,
         break_glass: bool,
     ) -> ActionRequest:
-        params = self._completed(kind, given, service)
+        params, choice = self._completed(kind, given, service), _choice(kind, given)
+        if choice is DataChoice.RESTORE and SNAPSHOT not in params:
+            params = self._store.read(lambda tx: _with_snapshot(tx, service, params, named=_names_revision(given)))
         as_found = service.capabilities.adopts and not service.version and "version" in params
         if kind == Kind.DEPLOY and not as_found and params.get("version") != service.version:
             raise Refused(
@@ -282,9 +293,11 @@ class ProposalOperations:
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
         )
         if kind == Kind.ROLLBACK and (SNAPSHOT in params or not _names_revision(given)):
-            request = self._store.read(lambda tx: _as_restore(tx, request, service, seen))
+            request = self._store.read(lambda tx: _as_restore(tx, request, service, seen, choice))
         if kind == Kind.ROLLBACK and not request.application:
-            request = self._store.read(lambda tx: _with_members_left(tx, _with_kept_data(tx, request, service)))
+            if choice is not DataChoice.KEEP:
+                request = self._store.read(lambda tx: _with_kept_data(tx, request, service))
+            request = self._store.read(lambda tx: _with_members_left(tx, request))
         if kind == Kind.DEPLOY and (job := self._job_of_set(service, seen)):
             why = (f"it does not run {job} of its set as an update does ({RUN_JOB_BY_HAND})", seen.unconfirmed)
             request = _requiring_approval(request, "; and ".join(filter(None, why)))
@@ -357,19 +370,59 @@ def _names_revision(params: Mapping[str, JsonValue]) -> bool:
     return bool(params.keys() & {"version", revisions.DEFINITION})
 
 
-def _copy_to_restore(tx: Tx, history: History, seen: ObservedService) -> Release | None:
-    """The release before which its application was copied, if the running one is failing on any member."""
+def _choice(kind: str, params: Mapping[str, JsonValue]) -> DataChoice | None:
+    """Return what a person wants a rollback to do with the data. Raises Misconfigured."""
+    if kind != Kind.ROLLBACK or DATA not in params:
+        return None
+    if params[DATA] not in tuple(DataChoice) or (params[DATA] == DataChoice.KEEP and SNAPSHOT in params):
+        raise Misconfigured(f"invalid {DATA}: {params[DATA]!r}; expected restore, or keep without a snapshot")
+    return DataChoice(str(params[DATA]))
+
+
+def _without_choice(kind: str, params: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
+    """The choice is not a parameter of the action: it decides whether the action names a snapshot."""
+    return {name: value for name, value in params.items() if (kind, name) != (Kind.ROLLBACK, DATA)}
+
+
+def _with_snapshot(tx: Tx, service: Service, params: Mapping[str, JsonValue], *, named: bool) -> dict[str, JsonValue]:
+    """Add the snapshot from before the first release that followed the target. Raises Refused if there is none."""
+    history = tx.releases.of(service.name)
+    if not named and history.released is not None and history.copied_before(history.released).stopped_at:
+        return dict(params)  # another member of its application has the copy
+    target = Revision(version=str(params.get("version", "")), definition=str(params.get(revisions.DEFINITION, "")))
+    release = history.migration_since(target)
+    if release is None or not release.snapshot or release.snapshot_removed:
+        raise Refused(
+            f"nothing was proposed: {service.name} has no snapshot of the data of that version",
+            code="no_snapshot",
+            hint=f"choose one from fleetwarden snapshots list {service.name}, or roll back with --keep-data",
+        )
+    return {**params, SNAPSHOT: release.snapshot}
+
+
+def _copy_to_restore(tx: Tx, history: History, seen: ObservedService, choice: DataChoice | None) -> Release | None:
+    """Return the release before which the application was copied, if a rollback restores that copy.
+
+    Without a choice, it does so if the running release is failing on any member.
+    """
     if (current := history.released) is None or not (copied := history.copied_before(current)).stopped_at:
         return None
+    if choice is not None:
+        return copied if choice is DataChoice.RESTORE else None
     parts = parts_of(tx, current.application, current.members).values()
     elsewhere = any(each.runs and each.has_failed for each in parts)
     return copied if elsewhere or not (current.verified or (current.failure is None and is_healthy(seen))) else None
 
 
-def _as_restore(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService) -> ActionRequest:
-    """A failing release goes back as in its automatic rollback: with its application, and under one approval."""
+def _as_restore(
+    tx: Tx, request: ActionRequest, service: Service, seen: ObservedService, choice: DataChoice | None
+) -> ActionRequest:
+    """The last release goes back as in an automatic rollback: with its application, and under one approval."""
     history = as_observed(tx.releases.of(service.name), service, seen)
-    current, copied = history.released, _copy_to_restore(tx, history, seen)
+    current = history.released
+    if SNAPSHOT in request.params and current is not None and current.application:
+        choice = DataChoice.RESTORE  # its members share the data
+    copied = _copy_to_restore(tx, history, seen, choice)
     if current is None or copied is None or copied.snapshot != request.params.get(SNAPSHOT, ""):
         return request
     why = writes_at_stake(copied, seen.observed_at)

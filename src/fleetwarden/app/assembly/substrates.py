@@ -25,6 +25,7 @@ from fleetwarden.ports.substrates import (
     ImageChange,
     ImageKeeper,
     ImagePlanner,
+    PortProber,
     SnapshotKeeper,
     Substrate,
     SubstrateContext,
@@ -97,6 +98,11 @@ class Substrates:
             yield from substrate.image_changes(verified)
         elif isinstance(substrate, ImageKeeper):
             yield ImageChange("move its tag and remove its old images", partial(_tidy, substrate, verified))
+
+    def probe_ports(self, service: Service) -> bool:
+        """See `PortProber`."""
+        substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None
+        return isinstance(substrate, PortProber) and substrate.probe_ports(service)
 
     def snapshot_keeper(self, service: Service) -> SnapshotKeeper | None:
         substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None

@@ -6,7 +6,7 @@ from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 
-__all__ = ["Snapshot", "Snapshots"]
+__all__ = ["Snapshot", "SnapshotFile", "SnapshotFiles", "Snapshots", "TakenSnapshot"]
 
 
 class Snapshot(TypedDict):
@@ -14,6 +14,8 @@ class Snapshot(TypedDict):
 
     `unique_writes`: it may hold writes that exist nowhere else, so it is kept until a person removes it.
     `size_bytes` is null if it is unknown, as for a copy that is not `complete`.
+    `occasion` is `deploy`, `restore`, `request`, or `files` for those that a container had outside its mounts.
+    `left_out` has the reason for each path without a copy, and `failure` says why a requested copy was given up.
     """
 
     id: str
@@ -26,8 +28,32 @@ class Snapshot(TypedDict):
     size_bytes: int | None
     complete: bool
     unique_writes: bool
+    occasion: str
+    left_out: dict[str, str]
+    failure: str
 
 
 class Snapshots(TypedDict):
     service: str
     items: list[Snapshot]
+
+
+class TakenSnapshot(TypedDict):
+    service: str
+    id: str
+
+
+class SnapshotFile(TypedDict):
+    """`kind` is `file`, `folder`, `link` or `other`."""
+
+    path: str
+    kind: str
+    size_bytes: int
+    modified_at: Time
+
+
+class SnapshotFiles(TypedDict):
+    """`items` has the first 1,000 of the `total` entries."""
+
+    items: list[SnapshotFile]
+    total: int

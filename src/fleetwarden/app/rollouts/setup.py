@@ -35,6 +35,7 @@ class Rollouts(Component):
             acting=parts.acting,
             refusal=parts.refusal,
             captures=parts.captures,
+            equals_snapshot=parts.equals_snapshot,
         )
         intents = IntentWriter(
             parts.store,
@@ -55,6 +56,7 @@ class Rollouts(Component):
             holder=parts.holder,
             lease_s=settings.fleet_lease_ttl_s * 4,
             request=request_all,
+            probe_ports=parts.probe_ports,
             terms=WatchDefaults(window_s=settings.deploy_watch_window, poll_s=settings.deploy_watch_poll),
         )
 

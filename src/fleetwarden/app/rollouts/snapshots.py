@@ -1,8 +1,9 @@
-"""List and remove the stored copies of a service's data. A restore is a rollback, and takes the path of any action."""
+"""List, take, read and remove the stored copies of a service's data. A restore is a rollback."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import posixpath
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from fleetwarden.app.auth.commands import CommandGate
@@ -10,11 +11,11 @@ from fleetwarden.app.auth.identity import Caller, Forbidden, Role, require
 from fleetwarden.app.responses import snapshots as responses
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Conflict, NotFound, Refused, Retryable
-from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.fleet import Fleet, Mode, Service
+from fleetwarden.domain.identifiers import digest, rfc3339
 from fleetwarden.domain.policy.commands import mode_refusal, removal_command
 from fleetwarden.domain.rollout_state import Task
-from fleetwarden.domain.rollouts.snapshots import Snapshot, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import LEFT_OUT, Snapshot, snapshot_id
 from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.substrates import SnapshotKeeper
@@ -23,7 +24,7 @@ __all__ = ["SnapshotOperations"]
 
 
 class SnapshotOperations:
-    """Lists and removes snapshots. Raises Forbidden, Refused, NotFound, Conflict, or Retryable if the engine fails."""
+    """Raises Forbidden, Refused, NotFound, Conflict, or Retryable if the engine fails."""
 
     def __init__(
         self, fleet: Callable[[], Fleet], keeper_of: Callable[[Service], SnapshotKeeper | None], rules: CommandGate
@@ -40,7 +41,7 @@ class SnapshotOperations:
         """Return the snapshots of these services, or of all. A service whose engine cannot be read is left out."""
         services, found = self._fleet().services, {}
         for name in names or services:
-            if name in services and services[name].rollout.snapshot is not None:
+            if name in services and services[name].capabilities.adopts:
                 with suppress(Conflict, Forbidden, Retryable):
                     found[name] = self.list(caller, name)["items"]
         return found
@@ -52,19 +53,65 @@ class SnapshotOperations:
         if message := mode_refusal(command, service.mode):
             raise Refused(message, code="observe_only", hint="set mode: live in the registry first")
         keeper = self._keeper(service)
-        if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:
-            raise NotFound(f"{name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {name}")
+        found = _find(keeper, service, snapshot)
 
         def record(tx: Tx) -> None:
             if _is_needed(tx, name, found):
                 message = f"a rollout or a requested rollback of {name} needs this snapshot"
                 raise Conflict(message, code="target_busy", hint=f"fleetwarden rollout status {name}")
-            summary = f"{name}: remove the snapshot {snapshot} of {rfc3339(found.at)}"
-            tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=summary, detail={})
+            _journal(tx, caller, name, f"remove the snapshot {snapshot} of {rfc3339(found.at)}")
 
         self._rules.run("snapshot_removal", caller, lambda _: [command], record)
         keeper.remove_snapshot(service, found)
         return self.list(caller, name)
+
+    def take(self, caller: Caller, name: str) -> responses.TakenSnapshot:
+        """Begin a copy of a running service's data. It changes nothing of the service, so policy does not judge it."""
+        service = self._service(caller, name, Role.OPERATOR)
+        if service.mode is not Mode.LIVE:
+            raise Refused(f"the mode of {name} is {service.mode}", code="observe_only", hint="set mode: live first")
+        keeper = self._keeper(service)
+
+        def record(tx: Tx) -> str:
+            if tx.outbox.rollout_of(name) is not None:
+                raise Conflict(f"{name} is being rolled out", code="target_busy", hint="try again after that")
+            snapshot = digest([name, tx.now()])[-10:]
+            _journal(tx, caller, name, f"take the snapshot {snapshot}")
+            return snapshot
+
+        snapshot = self._rules.run("snapshot_taken", caller, lambda _: [], record)
+        keeper.take_snapshot(service, snapshot)
+        return {"service": name, "id": snapshot}
+
+    def files(self, caller: Caller, name: str, snapshot: str, path: str) -> responses.SnapshotFiles:
+        keeper, service, found, path = self._opened(caller, name, snapshot, path, "list")
+        listing = keeper.snapshot_files(service, found, path)
+        items: Sequence[responses.SnapshotFile] = [
+            {
+                "path": each.path,
+                "kind": each.kind,
+                "size_bytes": each.size,
+                "modified_at": rfc3339(each.modified_at) or "",
+            }
+            for each in listing.files
+        ]
+        return {"items": [*items], "total": listing.total}
+
+    def export(self, caller: Caller, name: str, snapshot: str, path: str) -> Iterator[bytes]:
+        keeper, service, found, path = self._opened(caller, name, snapshot, path, "export")
+        return keeper.export_snapshot(service, found, path)
+
+    def _opened(
+        self, caller: Caller, name: str, snapshot: str, path: str, verb: str
+    ) -> tuple[SnapshotKeeper, Service, Snapshot, str]:
+        """Check and record that an administrator reads a copy, which has the service's secrets too."""
+        service = self._service(caller, name, Role.ADMIN)
+        keeper, path = self._keeper(service), posixpath.normpath("/" + path.lstrip("/"))
+        if not (found := _find(keeper, service, snapshot)).complete:
+            raise Conflict(f"the snapshot {snapshot} is incomplete", hint=f"fleetwarden snapshots list {name}")
+        summary = f"{verb} {path} of the snapshot {snapshot}"
+        self._rules.run("snapshot_read", caller, lambda _: [], lambda tx: _journal(tx, caller, name, summary))
+        return keeper, service, found, path
 
     def _service(self, caller: Caller, name: str, role: Role) -> Service:
         service = self._fleet().services.get(name)
@@ -78,6 +125,18 @@ class SnapshotOperations:
             reason = "they are for containers, on the plane of their host"
             raise Conflict(f"this plane keeps no snapshots of {service.name}: {reason}", code="not_served")
         return keeper
+
+
+def _find(keeper: SnapshotKeeper, service: Service, snapshot: str) -> Snapshot:
+    if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:
+        raise NotFound(
+            f"{service.name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {service.name}"
+        )
+    return found
+
+
+def _journal(tx: Tx, caller: Caller, name: str, summary: str) -> None:
+    tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=f"{name}: {summary}", detail={})
 
 
 def _is_needed(tx: Tx, name: str, snapshot: Snapshot) -> bool:
@@ -102,4 +161,7 @@ def _item(snapshot: Snapshot) -> responses.Snapshot:
         "size_bytes": None if snapshot.size_kb is None else snapshot.size_kb * 1024,
         "complete": snapshot.complete,
         "unique_writes": snapshot.unique_writes,
+        "occasion": snapshot.occasion.value,
+        "left_out": {path: LEFT_OUT.get(reason, reason) for path, reason in snapshot.left_out.items()},
+        "failure": snapshot.failure,
     }

@@ -26,10 +26,10 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag, unpinned, with_image_id
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
 from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
-from fleetwarden.domain.rollouts.port_check import awaits_port
 from fleetwarden.domain.rollouts.progression import Running
 from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.rollouts.rollback import as_observed
+from fleetwarden.domain.rollouts.serving import awaits_port
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, Findings, OnFail, WatchStatus, WatchVerdict
 from fleetwarden.domain.updates.model import UpdateState

@@ -209,7 +209,7 @@ def _fence(
     releases.action_began(tx, started)
     call_others_back(tx, request)
     if plan.stepped:
-        copies = request.kind == Kind.DEPLOY and candidate.service.rollout.snapshot
+        copies = request.kind == Kind.DEPLOY and candidate.service.capabilities.adopts
         spared = needed_snapshots(tx, request) if copies else ()
         rollout = steps.begun(request, returns=_returns(tx, request, candidate.service), spared=spared)
         started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))

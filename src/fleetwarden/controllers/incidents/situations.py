@@ -44,6 +44,7 @@ __all__ = ["situations"]
 RECURS_WITHIN: Micros = 3600 * SECOND
 NEEDS_MAX = 200
 DETAILED_MAX = 100  # more faults are a storm, whose message names no release and offers no restart
+RECENT_UPDATE: Micros = 7 * 86_400 * SECOND
 
 
 def situations(
@@ -89,6 +90,7 @@ def situations(
             outage=outage_among(service, seen, released_at=history.watched.at if history.watched else None),
             block=_block_of_repair(blocks[name]),
             escalation=escalation,
+            update=_recent_update(history, tx.now()),
             accepted=history.current is not None and history.current.split_accepted,
             application=next((each.application for each in (history.rolling, history.watched) if each), ""),
         )
@@ -103,6 +105,15 @@ def situations(
             denial = _denial(tx, inputs, service, observed)
             situation = replace(situation, watched=_watched(history, observed), denial=denial)
         yield situation
+
+
+def _recent_update(history: History, now: Micros) -> Release | None:
+    """Return the running release if a person can still take it back with its data."""
+    release = history.current
+    if release is None or not (release.is_deploy and release.verified) or now - release.at > RECENT_UPDATE:
+        return None
+    copied = history.copied_before(release)
+    return release if copied.stopped_at and not copied.snapshot_removed else None
 
 
 def _escalation(row: BlockedRow | None) -> Escalation | None:

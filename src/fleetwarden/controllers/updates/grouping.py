@@ -19,6 +19,7 @@ from fleetwarden.domain.rollouts.applications import Application, Member, applic
 from fleetwarden.domain.rollouts.releases import AHEAD, APPROVAL
 from fleetwarden.domain.rollouts.versions import JOB_IMAGES, RUN_JOB_BY_HAND
 from fleetwarden.domain.sentences import prose
+from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.sets import lagging, left_behind, may_be_job, target_of
 from fleetwarden.ports.stores import Tx
@@ -144,15 +145,30 @@ def application_for(members: Sequence[Candidate], fleet: Fleet, key: str) -> App
             workload=_selector(each),
             stepped=each.follower.service.capabilities.stepped,
             unconfirmed=each.follower.observed.unconfirmed or _approval_by_label(each),
+            copies=each.follower.observed.snapshot_paths,
+            declares_copies=bool(each.follower.service.rollout.declared_paths),
         )
         for each in members
     ]
     checked = {
         each.name for each in members if any(replica.start_period_s for replica in each.follower.observed.instances)
     }
-    stops_for_s = sum(block.timeout_s for each in members if (block := each.follower.service.rollout.snapshot))
+    stops_for_s = _time_for_copies([each.follower for each in members])
     ordered = in_order(parts, fleet.services, checked, one_first=bool(stops_for_s))
     return Application(id=key, members=ordered, stops_for_s=stops_for_s)
+
+
+def _time_for_copies(members: Sequence[Follower]) -> float:
+    """Return for how long an application may stop to have its data copied, or 0 if it takes no copy.
+
+    Unless a member declares a snapshot, it takes one only if its update would stop each member anyway.
+    """
+    is_declared = any(each.service.rollout.declared_paths for each in members)
+    stepped = [each.observed for each in members if each.service.capabilities.stepped]
+    if not is_declared and any(each.total > 1 or each.ready_in_rollout for each in stepped):
+        return 0.0
+    copying = (each.service.rollout for each in members if each.observed.snapshot_paths)
+    return sum(each.snapshot.timeout_s for each in copying if each.snapshot is not None)
 
 
 def waits_for_set(tx: Tx, fleet: Fleet, members: Sequence[Candidate], known: Mapping[str, Candidate]) -> bool:

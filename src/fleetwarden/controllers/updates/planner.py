@@ -229,7 +229,7 @@ class UpdatePlanner:
         if request.dry_run or follower.service.mode != "live" or follower.observed.job:
             return True
         if follower.block.notify_only or self._is_pinned(follower) or not _is_running(follower):
-            others_need_its_copy = follower.service.rollout.before or follower.service.rollout.snapshot
+            others_need_its_copy = follower.service.rollout.before or follower.service.rollout.declared_paths
             return not others_need_its_copy
         block = precheck(self._context, request)[1]
         return block is not None and block.cause is Cause.UNVERIFIED

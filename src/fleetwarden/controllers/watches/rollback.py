@@ -59,7 +59,7 @@ class RollbackFollowUp:
     """Proposes rollbacks.
 
     `acting` lists the substrates with actuation enabled; on the others, proposals are simulated. `refusal` returns why
-    no actuator could ever execute a request, or None.
+    no actuator could ever execute a request, or None. `equals_snapshot` compares a service's data with a snapshot.
     """
 
     def __init__(
@@ -72,6 +72,7 @@ class RollbackFollowUp:
         acting: frozenset[str],
         refusal: Refusal,
         captures: CaptureCollector | None = None,
+        equals_snapshot: Callable[[Service, str], bool] = lambda *_: False,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -79,6 +80,7 @@ class RollbackFollowUp:
         self._gate = gate
         self._acting = acting
         self._refusal = refusal
+        self._equals_snapshot = equals_snapshot
         self._captures = captures or CaptureCollector({})
 
     def step(self, failed: FailedWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
@@ -112,11 +114,14 @@ class RollbackFollowUp:
         output = self._output(release, service, seen) if has_data else []
         database_error = output is not None and shows_database_outage(output)
         database_healthy = (database_error or output is None) and self._database_is_healthy(service)
+        snapshot = self._store.read(lambda tx: tx.releases.of(service.name).copied_before(release).snapshot)
+        is_unchanged = bool(snapshot) and not release.application and self._equals_snapshot(service, snapshot)
 
         def read(tx: Tx) -> Facts:
             facts = replace(
                 rollback_facts(tx, tx.releases.of(service.name), release, service, seen),
                 may_hold_data=has_data,
+                equals_snapshot=is_unchanged,
                 database_error=database_error,
                 output_unread=output is None,
                 database_healthy=database_healthy,

@@ -8,7 +8,7 @@ separate step.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import msgspec
 import structlog
@@ -65,6 +65,7 @@ BATCH_MAX = 1_000  # steps per observation and transaction
 ROUNDS_MAX = 20  # batches of one pass: the next pass goes on
 _AS_DECLARED = WatchBlock()
 PROBES_AFTER_ROLLOUT = 4
+PORT_PROBE_POLL: Micros = SECOND
 SEVERAL = ", "  # between the versions of a mixture
 
 FollowUp = Callable[[DeployWatch, LeaseFence], Step]
@@ -96,14 +97,19 @@ class DeployWatches:
         holder: str,
         lease_s: float,
         request: Request = lambda _: {},
+        probe_ports: Callable[[Service], bool] = lambda _: False,
         terms: WatchDefaults | None = None,
     ) -> None:
-        """`request` sends the HTTP requests of `watch.http`. `terms` are the defaults for every watch."""
+        """`request` sends the HTTP requests of `watch.http`. `terms` are the defaults for every watch.
+
+        `probe_ports` has a service's ports probed, and returns whether its observations still lack the answer.
+        """
         self._store = store
         self._configuration = configuration
         self._observations = observations
         self._signals = signals
         self._follow_up = follow_up
+        self._probe_ports = probe_ports
         self._holder = holder
         self._lease_us = int(lease_s * SECOND)
         self._terms = terms or WatchDefaults()
@@ -168,7 +174,7 @@ class DeployWatches:
     def _step(self, items: Sequence[WorkItem], fence: LeaseFence) -> list[tuple[WorkItem, DeployWatch]]:
         """Step these watches with one observation and transaction. Return the failures that need a follow-up."""
         seqs = sorted({seq for seq in map(_watch_seq, items) if seq is not None})
-        watches = self._store.read(lambda tx: tx.watches.these(seqs))
+        watches, now = self._store.read(lambda tx: (tx.watches.these(seqs), tx.now()))
         files = self._configuration.current()
         names = [watch.service for watch in watches.values()]
         names += [name for watch in watches.values() for name in watch.findings.dependants]
@@ -185,6 +191,8 @@ class DeployWatches:
             for each in (service, *dependencies_of(service, fleet.services))
         }
         responses = self._surroundings.responses(running, fleet)
+        ending = {each.service for each in running if each.changes_version and each.deadline <= now}
+        answered = {each.name for each in services if each.name in ending and not self._probe_ports(each)}
         taken = self._observations.look(list(needed.values())) if services else None
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
@@ -193,7 +201,7 @@ class DeployWatches:
             tx.leases.check(fence)
             fresh = tx.watches.these(seqs)  # a watch may have ended or been replaced during the observation
             batch = _Batch(tx, fleet, seen, values, responses, self._terms, self._baselines, self._surroundings)
-            return batch.run(items, fresh)
+            return batch.run(items, fresh, answered)
 
         return self._store.transact("watch_steps", run)
 
@@ -302,8 +310,13 @@ class _Batch:
         # By whether their probe was usable and whether it was healthy: the watches of which only counters change.
         self._same: dict[tuple[bool, bool], list[int]] = defaultdict(list)
 
-    def run(self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch]) -> list[tuple[WorkItem, DeployWatch]]:
-        """Step each item's watch, and return the failed watches that need a follow-up."""
+    def run(
+        self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch], answered: Collection[str]
+    ) -> list[tuple[WorkItem, DeployWatch]]:
+        """Step each item's watch, and return the failed watches that need a follow-up.
+
+        `answered` names the services whose observation has the last word of the port probe.
+        """
         follow = []
         for item in items:
             watch = watches.get(_watch_seq(item) or 0)
@@ -313,7 +326,7 @@ class _Batch:
                 follow.append((item, watch))
             elif watch.status is not WatchStatus.RUNNING:
                 self._done(item, watch.status.value, watch.reason)
-            elif (ended := self._step_watch(item, watch)) is not None:
+            elif (ended := self._step_watch(item, watch, is_answered=watch.service in answered)) is not None:
                 follow.append((item, ended))
         for (usable, healthy), seqs in self._same.items():
             self._tx.watches.tally(Tally(seqs=tuple(seqs), usable=usable, healthy=healthy))
@@ -321,7 +334,7 @@ class _Batch:
             self._tx.work.again_each(tokens, not_before=due)
         return follow
 
-    def _step_watch(self, item: WorkItem, watch: DeployWatch) -> DeployWatch | None:
+    def _step_watch(self, item: WorkItem, watch: DeployWatch, *, is_answered: bool) -> DeployWatch | None:
         """Probe a running watch, and end it or schedule its next step. Return the watch if it needs a follow-up."""
         service = self._fleet.services.get(watch.service)
         checks: Sequence[SignalCheck] = ()
@@ -345,6 +358,9 @@ class _Batch:
         after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
         after = self._outlasting_doubt(watch, after, service)
         after = self._outlasting_rollout(after, service, interrupted=interrupted)
+        awaits_probe = after.changes_version and after.findings.no_health_check and service and not is_answered
+        if awaits_probe and self._now >= after.deadline:
+            after = msgspec.structs.replace(after, deadline=self._now + PORT_PROBE_POLL)
         ends = ends or self._verdict(after, checks)
         if ends is not None:
             ended = end_watch(self._tx, after, self._explained(after, ends, service))
@@ -360,7 +376,7 @@ class _Batch:
         return None
 
     def _verdict(self, watch: DeployWatch, checks: Sequence[SignalCheck]) -> WatchVerdict | None:
-        """Return the watch's verdict, or None if it continues. A success also has to pass the port check."""
+        """Return the watch's verdict, or None if it continues. A success also has to pass the port probe."""
         ends, observed = verdict(watch, self._now, checks), self._seen.get(watch.service)
         if ends is None or ends.status is not WatchStatus.SUCCESS or observed is None:
             return ends

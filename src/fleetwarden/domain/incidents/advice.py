@@ -6,7 +6,7 @@ to be safe, and possible now.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
@@ -59,9 +59,19 @@ def advise(fault: Fault, situation: Situation) -> Advice:
     results = (rule(fault, situation) for rule in ADVICE)
     advice = next(each for each in results if each is not None)  # the last rule always applies
     steps = _past_denial(advice.steps, situation.denial) or (remedies.inspect(fault.service),)
+    steps = (*steps, *_way_back(situation, steps))
     text = prose(advice.text, _quarantine_warning(situation))
     distinct_steps = tuple(dict.fromkeys(_without_empty_logs(step, situation) for step in steps))
     return Advice(handler=advice.handler, text=text, steps=distinct_steps)
+
+
+def _way_back(situation: Situation, steps: Sequence[NextStep]) -> list[NextStep]:
+    """Offer to take back a recent update of a failing service, unless something else explains or handles that."""
+    update = situation.update
+    is_handled = situation.running is not None or any(each.kind == Kind.ROLLBACK for each in steps)
+    if update is None or is_handled or situation.outage or situation.denial or not failed_replicas(situation.seen):
+        return []
+    return [remedies.roll_back_update(situation.service.name, update.revision.version, update.at)]
 
 
 def _without_empty_logs(step: NextStep, situation: Situation) -> NextStep:
@@ -511,7 +521,7 @@ def _way_out(situation: Situation) -> list[NextStep]:
     lacks_good_version = remedy is None or isinstance(remedy, Escalate)
     if seen.presence is Presence.STOPPED_BY_OTHER or not lacks_good_version:
         return []
-    if service.rollout.snapshot is not None:
+    if seen.snapshots or service.rollout.declared_paths:
         return [remedies.restore_snapshot(name)]
     fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
     return [*_failed_rollback_step(situation), fix]

@@ -23,6 +23,7 @@ from fleetwarden.domain.incidents.states import Finding
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.rollouts import versions
 from fleetwarden.domain.rollouts.releases import FailureCause, Release
+from fleetwarden.domain.rollouts.serving import answers_again
 from fleetwarden.domain.sentences import clipped, listed
 
 __all__ = ["describe", "describe_invalid", "describe_undeclared"]
@@ -170,7 +171,7 @@ def _fails_port_check(situation: Situation) -> bool:
     release = situation.unresolved_release
     if release is None or release.cause is not FailureCause.PORT:
         return False
-    return not any(each.open_port for each in situation.seen.instances)
+    return not answers_again(situation.seen)
 
 
 def _title_without_status(fault: Fault, situation: Situation) -> str:

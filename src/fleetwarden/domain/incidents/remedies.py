@@ -39,6 +39,7 @@ __all__ = [
     "reunite",
     "roll_back",
     "roll_back_if_stuck",
+    "roll_back_update",
     "start_anyway",
     "try_it",
     "unblock",
@@ -150,6 +151,13 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
         service=service,
         kind=Kind.ROLLBACK,
     )
+
+
+def roll_back_update(service: str, version: str, at: Micros) -> NextStep:
+    """Return the step that takes back a recent update which has passed its watch, and restores its snapshot."""
+    label = f"If its update to {abbreviated(version)} on {rfc3339(at)[:10]} is the cause, roll that back with its data"
+    command = f"fleetwarden rollback {service} --with-data --reason …"
+    return replace(roll_back(service, ""), label=label, command=command)
 
 
 def roll_back_if_stuck(service: str) -> NextStep:

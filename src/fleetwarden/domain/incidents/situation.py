@@ -93,6 +93,7 @@ class Situation(Record):
     watched: str | None = None  # the version of a release that awaits its verdict
     release: Release | None = None  # the last release that failed
     latest: Release | None = None  # the last release or rollback whose rollout has ended
+    update: Release | None = None  # the running release, if it is recent, has passed its watch and has a snapshot
     remedy: Decision | None = None  # the decision on whether and how to roll back `release`
     backup_at: Micros | None = None  # the start of the deploy of `release`, if that made a backup
     accepted: bool = False  # a person has accepted the state that `release` has left

@@ -33,6 +33,8 @@ class Member(Record, omit_defaults=True):
     # The members that may migrate the data as they start. They go first, unless a job has migrated the data.
     behind: tuple[str, ...] = ()
     unconfirmed: str = ""  # see `ObservedService`
+    copies: tuple[str, ...] = ()  # the paths that its deploy would copy, unless another member copies the same place
+    declares_copies: bool = False  # it names those paths itself, so it copies them in any case
 
 
 class Application(Record):

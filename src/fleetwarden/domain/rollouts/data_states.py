@@ -122,6 +122,8 @@ def _may_have_served(copy: Copy, view: View, unwatched: Micros) -> bool:
 
     `unwatched` is the time since the rollout last viewed its replicas.
     """
+    if copy.listened:
+        return True
     if copy.unreachable and copy.ran_s > view.stable_s:
         return True  # it runs, and no health check can tell whether it serves
     if not copy.unreachable and copy.ran_s > max(view.ready_within_s, OUTAGE_MIN / SECOND):

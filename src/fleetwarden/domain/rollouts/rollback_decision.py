@@ -48,7 +48,7 @@ _MAY_NOT_FIT = "the earlier revision may not work with its data"
 class DataEffect(Enum):
     """What a rollback does to the data that its release may have changed."""
 
-    NONE = auto()  # the service holds no data, or declares its releases reversible
+    NONE = auto()  # the service holds no data, has not changed it, or declares its releases reversible
     KEEPS = auto()  # the earlier revision starts on the data as the release left it
     RESTORES = auto()  # a snapshot replaces the data
 
@@ -94,6 +94,7 @@ class Facts(Record):
     removed_snapshot: str = ""  # why the snapshot to restore is gone, with the next step
     members: Members = Members()
     may_hold_data: bool = False
+    equals_snapshot: bool = False  # the data is as the snapshot has it, so there is nothing to restore
     database_error: bool = False  # the release's output shows that a database was unavailable
     output_unread: bool = False  # the release's output could not be read in time
     database_healthy: bool = False  # the declared database passes a health check
@@ -108,6 +109,8 @@ class Facts(Record):
     def data(self) -> DataEffect:
         """Return what the rollback would do to the data."""
         has_snapshot = bool(self.copied.stopped_at)
+        if self.equals_snapshot:
+            return DataEffect.KEEPS if self.copied.uncovered else DataEffect.NONE
         if has_snapshot and not self.members.snapshot_skipped:
             return DataEffect.RESTORES
         return DataEffect.KEEPS if self.may_hold_data else DataEffect.NONE
@@ -279,7 +282,7 @@ def _restores_snapshot(facts: Facts) -> str:
 
 def _snapshot_skipped(facts: Facts) -> str:
     """Require approval if a snapshot exists and this rollback will not restore it."""
-    if not facts.copied.stopped_at:
+    if facts.equals_snapshot or not facts.copied.stopped_at:
         return ""
     return "another member has gone back without the snapshot, and the earlier release may not work with the data"
 
@@ -292,10 +295,10 @@ def _may_be_migrating(facts: Facts) -> str:
 
 
 def _port_closed(facts: Facts) -> str:
-    """Require approval to stop a release that runs, and has failed only because its port stayed closed."""
+    """Require approval to stop a release that runs, and has failed only because it does not answer."""
     if facts.release.cause is not FailureCause.PORT:
         return ""
-    return "the release has been slow to open its port, and may be migrating its data"
+    return "the release does not answer yet, and may be migrating its data"
 
 
 def _dependant_failed(facts: Facts) -> str:

@@ -26,6 +26,8 @@ __all__ = ["after_halt", "before_jobs", "start_again"]
 
 RETRY_AFTER: Micros = 15 * SECOND
 REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
+CHECK_FACTOR = 6  # times the timeout, since a check makes the first pass of the copy while the service still runs
+_KEPT_ASIDE = "the newer files may hold writes that exist nowhere else, and are kept until you remove that snapshot"
 _UNDOING = (DataState.CHANGED, DataState.RESTORED, DataState.NOT_RESTORED, DataState.ACCEPTED)
 
 
@@ -146,8 +148,9 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
     Neither task changes the data, so any failure simply halts the rollout.
     """
     run = data.runs[task]
-    if run.state is JobState.RUNNING and _is_overdue(rollout, data, now):
-        return _give_up(rollout, f"the {task} of its data has not ended after {data.timeout_s:g} s")
+    limit_s = data.timeout_s * (CHECK_FACTOR if task is Task.CHECK else 1)
+    if run.state is JobState.RUNNING and _age(rollout, now) > limit_s * SECOND:
+        return _give_up(rollout, f"the {task} of its data has not ended after {limit_s:g} s")
     if run.state is JobState.RUNNING:
         return wait_by(rollout, WaitReason.TASK, task)
     if data.writer and task is Task.COPY:
@@ -224,11 +227,9 @@ def _restored(rollout: Rollout, data: Data) -> Rollout:
     source = rollout.evidence.get(SOURCE)
     aside = snapshot_id(data.key, Task.RESTORE)
     origin = f" from the snapshot {source}" if source else ""
-    notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}"]
-    if data.unique_writes:
-        notes.append(
-            "the newer files may hold writes that exist nowhere else, and are kept until you remove that snapshot"
-        )
+    notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}", _KEPT_ASIDE]
+    if data.set_aside == 0:
+        notes = [f"its data still equalled the snapshot {source}" if source else "its data was unchanged"]
     notes += data.caveats
     if rollout.uncovered:
         notes.append(UNCOVERED_DATA)

@@ -3,17 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Failed, Task
 from fleetwarden.domain.rollouts.jobs import JobState
 
-__all__ = ["REPEATS", "SOURCE", "Data", "Run", "Snapshot", "snapshot_id"]
+__all__ = [
+    "LEFT_OUT",
+    "REPEATS",
+    "SOURCE",
+    "Data",
+    "Listing",
+    "Occasion",
+    "Run",
+    "Snapshot",
+    "StoredFile",
+    "snapshot_id",
+]
 
 # In a rollout's evidence:
 REPEATS = "restore_repeats"  # how often a writer has spoilt its restore
 SOURCE = "restore_source"  # the snapshot that a restore takes
+
+LEFT_OUT = {  # by the copier's reason
+    "too_large": "too large, so only its databases are copied",
+    "shared": "another container can write to it, so only its databases are copied",
+    "in_use": "another program has it open",
+    "unfaithful": "a restore could not write to it",
+    "foreign": "another container's data",
+}
+
+
+class Occasion(StrEnum):
+    """Why a copy was made."""
+
+    DEPLOY = auto()
+    RESTORE = auto()  # a restore has set this data aside
+    REQUEST = auto()  # a person has taken it
+    FILES = auto()  # it has the files that a replaced container had added outside its mounts
 
 
 class Snapshot(Record):
@@ -24,11 +53,33 @@ class Snapshot(Record):
     version: str
     definition: str
     paths: tuple[str, ...]
-    replaced: bool  # a restore has set this data aside
+    occasion: Occasion
     volume: str
     size_kb: int | None = None
     complete: bool = True
     unique_writes: bool = False  # it may hold writes that exist nowhere else, so only a person removes it
+    left_out: Mapping[str, str] = {}  # the paths that have no copy, each with a key of `LEFT_OUT`
+    failure: str = ""  # why a copy that a person has requested will not be completed
+
+    @property
+    def replaced(self) -> bool:
+        return self.occasion is Occasion.RESTORE
+
+
+class StoredFile(Record, forbid_unknown_fields=False):
+    """An entry of a copy, with the path that it has in the service."""
+
+    path: str
+    kind: str  # file, folder, link or other
+    size: int = 0
+    modified_at: Micros
+
+
+class Listing(Record):
+    """The first entries of a folder of a copy, by name, and the number of all its entries."""
+
+    files: tuple[StoredFile, ...]
+    total: int
 
 
 class Run(Record):
@@ -55,7 +106,7 @@ class Data(Record):
     started: str = ""  # an old replica that has run since the last stop
     writer: str = ""  # a running container that can write to the data
     tidy: bool = True  # no task has left anything behind
-    unique_writes: bool = False  # of the copy that a restore sets aside; see `Snapshot`
+    set_aside: int | None = None  # how many entries a restore has found to differ from the snapshot, if that is known
     caveats: tuple[str, ...] = ()  # what a restore cannot bring back
 
 

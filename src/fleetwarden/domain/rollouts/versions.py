@@ -7,6 +7,7 @@ A definition is a process's command, folder, environment and first port. It can 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import StrEnum, auto
 
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
@@ -18,6 +19,7 @@ __all__ = [
     "BACKUP_LATER",
     "BEFORE_REPLICAS",
     "CHECK_FAILED",
+    "DATA",
     "DATA_STAYS",
     "FORBIDDEN",
     "IMAGE_MISSING",
@@ -39,6 +41,7 @@ __all__ = [
     "UNCOVERED_DATA",
     "UNRESTORED",
     "UNSAVED",
+    "DataChoice",
     "definition",
     "deployed",
     "differing",
@@ -75,8 +78,16 @@ IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its
 BACKUP_FAILED, BACKUP_LATER = "backup_failed", "backup_later"  # the codes of a rollout that its backup has ended
 JOB_UNAVAILABLE = "job_unavailable"  # the code of a rollout that could not create a job
 SNAPSHOT_FAILED = "snapshot_failed"  # the code of a rollout that could not copy its data
+DATA = "data"  # in a person's proposal of a rollback: a `DataChoice`
 SNAPSHOT = "snapshot"  # its id: in the evidence of the deploy that has made it, and the params of a rollback to it
 INCOMPLETE = "incomplete"  # the code of a rollout whose application has a member that did not begin
+
+
+class DataChoice(StrEnum):
+    """What a rollback is to do with the data."""
+
+    RESTORE = auto()  # put the snapshot back, and set the newer files aside
+    KEEP = auto()
 
 
 def runnable(service: Service, version: str) -> bool:

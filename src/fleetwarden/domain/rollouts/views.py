@@ -44,6 +44,7 @@ class Copy(Record):
     denied: bool = False  # its stop was denied after that step had ended, and has had no effect
     crashes: int = 0  # how often the platform has restarted it; set only for the new copy that the rollout awaits
     ran_s: float = 0.0  # its longest known run; also set only for that new copy
+    listened: bool = False  # that new copy has been seen to listen on a port
 
 
 class Replica(Record):

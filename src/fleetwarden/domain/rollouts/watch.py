@@ -18,7 +18,7 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import SECOND, Micros, describe_replicas, seconds, show_id, show_replica
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
-from fleetwarden.domain.rollouts import port_check
+from fleetwarden.domain.rollouts import serving
 from fleetwarden.domain.rollouts.checks import Poll, polled, violation
 from fleetwarden.domain.rollouts.releases import FailureCause, History
 from fleetwarden.domain.rollouts.surroundings import Streak
@@ -123,7 +123,7 @@ class Findings(Record, omit_defaults=True):
     http: Streak | None = None  # of `watch.http`, once that is known to have worked
     dependants: Mapping[str, Streak] = {}  # those that were healthy before the release
     no_health_check: bool = False  # its probes show only that the replicas run
-    open_port: int | None = None  # a published port on which the watched version has answered
+    open_port: int | None = None  # a port on which the watched version has answered
 
     @property
     def in_doubt(self) -> bool:
@@ -512,40 +512,36 @@ def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ())
 
 def with_evidence(findings: Findings, service: Service, observed: ObservedService, version: str) -> Findings:
     """Return the findings with whether the replicas of this version have a health check, and have opened a port."""
-    running_replicas = [each for each in port_check.replicas_of(observed, version) if each.status is InstanceStatus.UP]
+    running_replicas = [each for each in serving.replicas_of(observed, version) if each.status is InstanceStatus.UP]
     if not running_replicas:
         return findings
     return replace(
         findings,
         no_health_check=service.lacks_health_check or all(each.unchecked for each in running_replicas),
-        open_port=findings.open_port or port_check.open_port(observed, version),
+        open_port=serving.open_port(observed, version),
     )
 
 
 def port_verdict(watch: DeployWatch, history: History, observed: ObservedService, now: Micros) -> WatchVerdict | None:
-    """Return the verdict that replaces a watch's success because its release has opened no port, or None.
+    """Return the verdict that replaces a watch's success because its release does not serve, or None.
 
     A watch that judges no release is concerned only if its success would keep a failed release.
     """
     release = history.of_watch(watch.seq) if watch.changes_version else history.current
-    if release is None or watch.findings.open_port:
+    if release is None:
         return None
-    ports = port_check.awaited_ports(history, release, observed)
     if not watch.changes_version:
-        is_unproven = release.may_be_kept and port_check.awaits_port(history, release, observed)
-        return (
-            WatchVerdict(status=WatchStatus.UNOBSERVED, reason="it has still opened no port") if is_unproven else None
-        )
-    if not ports:
+        is_unproven = release.may_be_kept and serving.awaits_port(history, release, observed)
+        return WatchVerdict(status=WatchStatus.UNOBSERVED, reason="it still does not answer") if is_unproven else None
+    if not (regression := serving.regression_of(history, release, observed)):
         return None
-    named = f"port {ports[0]}" if len(ports) == 1 else f"any of the ports {listed([str(each) for each in ports])}"
     if now < watch.grace_until:
-        return _interrupted(f"it has not answered on {named}, perhaps because a dependency failed")
-    started_at = max(each.started_at or 0 for each in port_check.replicas_of(observed, watch.version))
+        return _interrupted(f"it {regression}, perhaps because a dependency failed")
+    started_at = max(each.started_at or 0 for each in serving.replicas_of(observed, watch.version))
     started_late = 2 * (now - started_at) < watch.deadline - watch.settled  # as after a reboot
     if started_late:
-        return _interrupted(f"it has not answered on {named} since it was started again")
-    reason = f"it runs, but unlike the previous release it never answered on {named}"
+        return _interrupted(f"it {regression}, but was started again only lately")
+    reason = f"it runs, but unlike the previous release it {regression}"
     return WatchVerdict(status=WatchStatus.FAILED, reason=reason[:DETAIL_MAX], cause=FailureCause.PORT)
 
 

@@ -49,9 +49,9 @@ class Before(Record):
 
 
 class SnapshotBlock(Record):
-    """The folders that a deploy copies. `keep` counts copies; `image` has the tools, by default the service's own."""
+    """How a deploy copies data. Without `paths`, the substrate chooses. `keep` counts copies; `image` has a Python."""
 
-    paths: tuple[str, ...]
+    paths: tuple[str, ...] = ()
     max_mb: int = 10_240
     keep: int = 2
     timeout_s: float = 600.0
@@ -70,13 +70,18 @@ class RolloutBlock(Record):
     reversible: bool | None = None  # its releases can be interrupted and taken back; None: unless it may hold data
     start_allowance_s: float = ALLOWANCE_S
     before: Before | None = None
-    snapshot: SnapshotBlock | None = None
+    snapshot: SnapshotBlock | None = SnapshotBlock()  # None if it is off
     runs_jobs: bool = False  # without an approval
 
     @property
     def spare(self) -> int:
         """How many extra copies may run."""
         return int(self.order == START_FIRST)
+
+    @property
+    def declared_paths(self) -> tuple[str, ...]:
+        """The folders that every deploy has to copy."""
+        return () if self.snapshot is None else self.snapshot.paths
 
     def counts(self, total: int) -> list[int]:
         """The numbers of new replicas after which a release pauses."""
@@ -99,7 +104,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
         findings.problem(keys[name], f"rollout {name} is for containers and Compose services: {_OF_CONTAINERS[name]}")
     jobs = word(findings, "rollout jobs", keys["jobs"], ("ask", "run")) if "jobs" in keys else "ask"
     backup = _before(findings, keys["before"]) if "before" in keys and stepped and adopts else None
-    snapshot = _snapshot(findings, keys) if "snapshot" in keys and stepped and adopts else None
+    snapshot = _snapshot(findings, keys) if "snapshot" in keys and stepped and adopts else SnapshotBlock()
     if "roll_back_external" in keys and not adopts:
         findings.problem(keys["roll_back_external"], "rollout roll_back_external: no other tool releases this service")
     order = word(findings, "rollout order", keys["order"], (START_FIRST, STOP_FIRST)) if "order" in keys else ""
@@ -145,19 +150,23 @@ def _before(findings: Findings, node: Node) -> Before | None:
     return Before(command=command or (), service=service or "", timeout_s=limit or BEFORE_S)
 
 
-def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock:
+def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock | None:
     node = block["snapshot"]
+    if node.value is False or node.value == "off":
+        return None
     keys = findings.keys(node, ("paths", "image", *_SNAPSHOT_RANGES)) if node.mapping else {"paths": node}
     items = keys["paths"].items() if "paths" in keys and keys["paths"].is_list else ()
     written = [text(findings, "rollout snapshot", each, longest=500) or "/" for each in items]
     paths = [re.sub(r"/\.?(?=/|$)", "", path) for path in written]  # without empty and "." segments
-    if not 0 < len(paths) <= PATHS_MAX:
-        findings.problem(node, f"rollout snapshot: expected a list of 1 to {PATHS_MAX} folders, such as [/data]")
+    if "paths" in keys and not 0 < len(paths) <= PATHS_MAX:
+        findings.problem(
+            node, f"rollout snapshot: expected off, or a list of 1 to {PATHS_MAX} folders, such as [/data]"
+        )
     for item, path in zip(items, paths, strict=True):
         if not path.startswith("/") or ".." in path.split("/") or paths.count(path) > 1:
             findings.problem(item, f"rollout snapshot: {quoted(item)} is invalid; name each folder once, such as /data")
     conflicts = {"order": START_FIRST, "reversible": True}
-    for name in ("steps", "pause_s", *conflicts):
+    for name in ("steps", "pause_s", *conflicts) if paths else ():
         if name in block and block[name].value == conflicts.get(name, block[name].value):
             reason = "a snapshot stops every replica, and is restored when the release goes back"
             findings.problem(block[name], f"rollout {name} does not go with snapshot, since {reason}: remove one")

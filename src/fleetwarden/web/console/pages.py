@@ -68,6 +68,8 @@ def action_of(fields: Mapping[str, str]) -> Action:
         params["definition"] = fields["definition"]
     if fields.get("snapshot") and kind == Kind.ROLLBACK:
         params["snapshot"] = fields["snapshot"]
+    if fields.get("data") and kind == Kind.ROLLBACK:
+        params["data"] = fields["data"]
     if fields.get("replica") and kind == Kind.RESTART:
         params["replica"] = replica_param(fields["replica"])
     return {"kind": kind, "target": fields.get("target", "").strip(), "params": params}

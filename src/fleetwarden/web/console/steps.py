@@ -119,6 +119,7 @@ class Steps:
             query = {"kind": kind, "target": name, "replica": step["ref"], "incident": incident["id"]}
             query["break_glass"] = "yes" if action is Remedy.BREAK_GLASS else ""
             query["version"] = _version_in(step["command"])
+            query["data"] = "restore" if "--with-data" in step["command"].split() else ""
             control["query"] = urlencode({key: value for key, value in query.items() if value})
         return control | counterpart
 

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Depends
 from pydantic import BaseModel, StrictBool
 from starlette.responses import Response
 
-from fleetwarden.app.responses import rollouts, snapshots
+from fleetwarden.app.responses import rollouts
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import Name, Reason
@@ -54,21 +54,3 @@ def command_rollout(
     return answer(
         plane.components.rollout_control.command(caller, name, command, reason=body.reason or "", full=body.full)
     )
-
-
-@router.get("/services/{name}/snapshots", response_model=snapshots.Snapshots, dependencies=[Depends(no_query)])
-def list_snapshots(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """The copies of its data, the latest first. To restore one, propose a rollback with the parameter `snapshot`.
-
-    409: `not_served`. Role: viewer.
-    """
-    return answer(plane.components.snapshots.list(caller, name))
-
-
-@router.delete("/services/{name}/snapshots/{id}", response_model=snapshots.Snapshots, dependencies=[Depends(no_query)])
-def remove_snapshot(caller: AnyCaller, plane: Plane, name: Name, id: Name) -> Response:  # noqa: A002 - path parameter
-    """Delete a copy, and list the others. 409: `not_served`, `target_busy`.
-
-    Role: operator.
-    """
-    return answer(plane.components.snapshots.remove(caller, name, id))

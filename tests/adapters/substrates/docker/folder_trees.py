@@ -34,8 +34,8 @@ def is_file(path):
     return stat.S_ISREG(path.lstat().st_mode)
 
 
-def describe(root, *, attributes):
-    """By relative path, all that a copy has to keep. `attributes` adds what only GNU's cp keeps."""
+def describe(root):
+    """By relative path, all that a copy has to keep."""
     described, first_names = {}, {}
     for path in paths_in(root):
         status, name = path.lstat(), str(path.relative_to(root))
@@ -44,11 +44,10 @@ def describe(root, *, attributes):
             entry["target"] = os.readlink(path)  # noqa: PTH115 - a Path would drop a final slash
         elif is_file(path):
             entry["content"] = hashlib.sha256(path.read_bytes()).hexdigest()
-            entry["time"] = status.st_mtime_ns if attributes else status.st_mtime_ns // 10**9
+            entry["time"] = status.st_mtime_ns
             entry["same as"] = first_names.setdefault((status.st_dev, status.st_ino), name)
-            if attributes:
-                entry["attributes"] = {key: os.getxattr(path, key) for key in os.listxattr(path)}
-                entry["sparse"] = status.st_blocks * 512 < status.st_size // 2
+            entry["attributes"] = {key: os.getxattr(path, key) for key in os.listxattr(path)}
+            entry["sparse"] = status.st_blocks * 512 < status.st_size // 2
         described[name] = entry
     return described
 

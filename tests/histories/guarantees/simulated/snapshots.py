@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import math
 
+from fleetwarden.adapters.substrates.docker.helper.facts import DIFFERS, NO_SOURCE
 from tests.histories.guarantees.simulated.application import DAMAGED
 from tests.histories.guarantees.simulated.engine import refusal, sha, timestamp
 from tests.histories.guarantees.story import DATABASES
 
 TASK_S = 20
-NO_SOURCE, DIFFERS = 44, 46  # exit codes
+STORE = "fleetwarden-snapshots"
 
 
 class Task:
@@ -58,15 +60,17 @@ def _inspected_mount(mount):
 
 
 class Copier(Task):
-    """Does to a schema and its numbered writes what the script does to files."""
+    """Does to a schema and its numbered writes what the copier does to files."""
 
     def __init__(self, engine, name, body):
         super().__init__(engine, name, body)
         sources = {each["Target"].removeprefix("/fleetwarden/"): each["Source"] for each in self.mounts}
-        self.data, self.target = engine.applications[sources["data/0"].split("/")[-1]], engine.volumes[sources["to"]]
+        job = json.loads(dict(each.split("=", 1) for each in body["Env"])["JOB"])
+        target, source = (f"fleetwarden-snapshot-{job[role].removeprefix('store/')}" for role in ("target", "source"))
+        self.data, self.target = engine.applications[sources["data/0"].split("/")[-1]], engine.volumes[target]
         self.target["service"] = self.data.shape.name
-        self.source = engine.volumes.get(sources.get("from"), {})
-        self._repeats = dict(each.split("=", 1) for each in body["Env"])["REPEATS"]
+        self.source = engine.volumes.get(source, {})
+        self._repeats = str(job["repeats"])
         self._holds_schema = not DATABASES.get(self.data.shape.database)
 
     def start(self):
@@ -101,7 +105,7 @@ class Copier(Task):
             self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
 
     def output(self):
-        return "tools\0full\0\0\n" + ("copied\x0040\0\0\n" if "writes" in self.target else "")
+        return json.dumps({"copied": 40} if "writes" in self.target else {})
 
 
 def writes_in(volume):
@@ -121,6 +125,8 @@ class Snapshots:
 
     def request(self, method, path, body, query):
         volumes, (_, collection, name, verb, *_) = self.engine.volumes, [*path.split("/"), "", ""]
+        if name == STORE:
+            return {"Name": STORE, "Mountpoint": f"/volumes/{STORE}"}
         if name == "create":
             if collection == "volumes":
                 return volumes.setdefault(body["Name"], body)

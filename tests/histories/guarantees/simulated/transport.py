@@ -9,9 +9,11 @@ import msgspec
 
 from fleetwarden.adapters.substrates.docker import observer
 from fleetwarden.adapters.substrates.docker.actions import background
+from fleetwarden.adapters.substrates.docker.client import helpers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose import compose_files
-from fleetwarden.adapters.substrates.docker.observation import endpoint
+from fleetwarden.adapters.substrates.docker.data import saved_files
+from fleetwarden.adapters.substrates.docker.observation import endpoint, port_probes
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.workloads import folder_listing
 from fleetwarden.adapters.substrates.health import probes
@@ -121,6 +123,10 @@ class Transport:
             patch.object(observer, "Engine", lambda *_: Client(self)),
             patch.object(endpoint, "EventWatcher", self._connect),
             patch.object(background, "Thread", InlineThread),
+            patch.object(helpers, "helper_image", lambda _: "helper"),
+            patch.object(helpers, "run", lambda *_: ({}, "")),  # a snapshot's volume stands for its files
+            patch.object(saved_files, "save", lambda *_: ""),
+            patch.object(port_probes, "is_probed", lambda _: False),  # its containers have no ports
             patch.object(folder_listing, "_run", getattr(self.engine, "list_on_host", None)),
             patch.object(compose_files, "Thread", InlineThread),
             patch.object(probes.ProbePool, "submit", _submit),

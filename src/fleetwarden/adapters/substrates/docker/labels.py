@@ -32,6 +32,8 @@ REPLACES = "fleetwarden.replaces"  # the id of the container that this one repla
 FORMER_IDS = "fleetwarden.former-ids"  # the short ids of the containers that this one has replaced, newest first
 RESTORED_HASH = "fleetwarden.config-hash"  # Compose's hash, on a container that Compose must not take as up to date
 SOURCE = "fleetwarden.source"  # the id of the container that this one was cloned from
+HELPER = "fleetwarden.helper"  # on the plane's helper containers and their image
+PROBED = "fleetwarden.probed"  # on a port probe: the id of the container that it has joined
 STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
 
 RESERVED = frozenset(
@@ -51,6 +53,8 @@ RESERVED = frozenset(
         RESTORED_HASH,
         SOURCE,
         STOPPED,
+        HELPER,
+        PROBED,
     )
 )  # any other label with their prefix is a setting
 

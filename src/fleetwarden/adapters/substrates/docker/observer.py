@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from threading import Lock
 
@@ -25,7 +26,8 @@ from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTH
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings, unrun_jobs
-from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
+from fleetwarden.adapters.substrates.docker.data.default_paths import snapshot_paths
+from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import all_snapshots
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import with_missing_source
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
@@ -48,6 +50,7 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService,
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
@@ -173,9 +176,9 @@ class DockerFleetObserver:
         endpoint.events.watch(names)
         endpoint.checks.declare(services)
         found = endpoint.replicas(names, probe_at=at, observing=True)
-        endpoint.ports.probe(services, found, endpoint.listed)
+        endpoint.ports.keep_up(services, found, (each.id for each in endpoint.listed))
         watched = self._watch_folders(endpoint, services, found)
-        images_left_s = IMAGES_S
+        images_left_s, stored = IMAGES_S, cache(lambda: all_snapshots(endpoint.engine))
         followers = followers_by_workload(endpoint.listed)
         suspects = {
             name
@@ -219,7 +222,8 @@ class DockerFleetObserver:
                 observed = _with_image(endpoint, spec, service.follow, observed, replicas)
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
-            observed = replace(observed, restore_points=points, snapshots=_snapshots(endpoint, service))
+            copies, paths = _snapshots(endpoint, service, stored), snapshot_paths(service, replicas, declared)
+            observed = replace(observed, restore_points=points, snapshots=copies, snapshot_paths=paths)
             if spec.selector in watched:
                 observed = self._folders[endpoint].applied(spec.selector, observed)
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
@@ -310,10 +314,13 @@ def _application(spec: DockerSpec, name: str) -> str:
     return name and f"{'stack' if spec.swarm else 'project'} {name} at {spec.endpoint} {spec.host}"
 
 
-def _snapshots(endpoint: Endpoint, service: Service) -> tuple[str, ...] | None:
-    if service.rollout.snapshot is not None:
+def _snapshots(
+    endpoint: Endpoint, service: Service, stored: Callable[[], Mapping[str, Sequence[Snapshot]]]
+) -> tuple[str, ...] | None:
+    selector, block = spec_of(service).selector, service.rollout.snapshot
+    if endpoint.state.has_copies(selector) or (block is not None and block.paths):
         with suppress(EngineError):  # a proxy may hide volumes
-            return tuple(each.id for each in snapshots(endpoint.engine, spec_of(service)))
+            return tuple(each.id for each in stored().get(selector, ()))
     return None
 
 

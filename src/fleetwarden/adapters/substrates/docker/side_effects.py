@@ -8,8 +8,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.adapters.substrates.docker.actions.order import starts_first, wants_start_first, why_no_second_copy
 from fleetwarden.adapters.substrates.docker.compose.compose_files import CHANGED, Declared, files_of
+from fleetwarden.adapters.substrates.docker.data import saved_files
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
 from fleetwarden.adapters.substrates.docker.data.backup import before_of, skipped_backup
+from fleetwarden.adapters.substrates.docker.data.default_paths import snapshot_paths
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of
@@ -25,6 +27,7 @@ from fleetwarden.domain.specs.follow import Track
 __all__ = ["outdated_file", "outdated_pin", "side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
+_SAVED = "files outside volumes stay behind, in a copy"
 _FOLLOWS = "a command, entrypoint, user or working directory that equals the old image's follows the new image"
 _FIXED = "a fixed IP or MAC address would be lost, since Podman shows none (if it has none, set trust_clone: true)"
 _CUT_OFF = "a new container would lack the settings of the network that it has lost (reconnect it first)"
@@ -42,11 +45,12 @@ def side_effects(
     endpoint: Endpoint,
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
-    deploy = [_LOST, *[BACKS_UP] * (before_of(service, first) is not None)]
+    outside = _SAVED if saved_files.applies(service) else _LOST
+    deploy = [outside, *[BACKS_UP] * (before_of(service, first) is not None)]
     has_jobs = service.rollout.runs_jobs or (declared is not None and (declared.jobs or declared.pre_start))
     if has_jobs and (jobs := _jobs(service, first, declared, endpoint)[0]):
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
-    if service.rollout.snapshot is not None:
+    if snapshot_paths(service, replicas, declared):
         deploy.append("every replica stops while its data is copied")
     if NUMBER in first.labels and not spec.override_file:
         deploy.append(_effect_of_compose_up(service, first))
@@ -54,7 +58,7 @@ def side_effects(
         deploy.append(_KEPT)
     elif NUMBER not in first.labels:
         deploy.append(_FOLLOWS)
-    rollback = (_LOST, *[DATA_STAYS] * (first.has_volume or first.names_database))
+    rollback = (outside, *[DATA_STAYS] * (first.has_volume or first.names_database))
     effects: dict[str, tuple[str, ...]] = {Kind.DEPLOY: tuple(deploy), Kind.ROLLBACK: rollback}
     if not spec.container:
         effects[Kind.SCALE] = ("the removed containers' files outside volumes are lost",)

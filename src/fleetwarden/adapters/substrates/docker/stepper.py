@@ -20,14 +20,15 @@ from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse,
 from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
 from fleetwarden.adapters.substrates.docker.actions.self_target import check_not_self
 from fleetwarden.adapters.substrates.docker.client import podman
-from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import UNANSWERED
+from fleetwarden.adapters.substrates.docker.data import saved_files
 from fleetwarden.adapters.substrates.docker.data.backup import Backups
 from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
-from fleetwarden.adapters.substrates.docker.data.writable_layer import database_in_layer, search_layer
+from fleetwarden.adapters.substrates.docker.data.writable_layer import search_layer
 from fleetwarden.adapters.substrates.docker.file_tags import check_file_unchanged, update_file
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
@@ -65,11 +66,10 @@ from fleetwarden.ports.actuation import ActuationCall
 __all__ = ["DockerStepper"]
 
 STABLE_S = 2.0  # how long a new container without a health check must run
-SERVES_AFTER_S = 2.0  # a new container that has run for longer may have taken writes, whatever its health
 SLACK_S = 5.0  # the engine's own limits come first
 EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
-PULL, HOOK = "pull", " hook"
+PULL, PROBED, HOOK, SAVE = "pull", "probed", " hook", " save"
 _WAS_KILLED = (
     "the old container did not stop in time and was killed, so unsaved data may be lost: "
     "set stop_grace_period to the time that it needs, and use exec if a shell starts its server"
@@ -154,12 +154,16 @@ class _Steps:
         unattended = ahead and not self._call.request.is_manual
         moved = self._moved_data(first, image_id) if unattended else ""
         prepares = unattended and rollout.stage is Stage.PULL
-        searches = prepares and self._may_lose_data(first, image_id)
+        searches = ahead and rollout.stage is Stage.PULL and self._may_lose_data(first, image_id)
         lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
         risks = moved, lost, backups.risk(found) if ahead else ""
         compares = lost is not None and set(risks).isdisjoint(rollout.unconfirmed)  # not at every turn of a wait
         missing = source_risk(self._call, endpoint, first, compares=compares) if prepares else ""
         pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
+        examining = "searching its container for data outside volumes" if lost is None else ""
+        if ahead and rollout.stage is Stage.PULL and self._probes_old(first):
+            examining = examining or "probing its ports"
+        startup_s = max(first.startup_s, *(each.newest.startup_s for each in found))
         return View(
             replicas=replicas,
             risks=tuple(filter(None, (missing, *risks))),
@@ -170,16 +174,25 @@ class _Steps:
             and bool(JobResets(self.operation, first).stale()),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
             failure=failure or self._failure(targets),
-            prepared=(bool(image_id) and lost is not None) or self._kind == Kind.RESTART,
-            preparing="searching its container for data outside volumes" if lost is None else pulling,
+            prepared=(bool(image_id) and not examining) or self._kind == Kind.RESTART,
+            preparing=examining or pulling,
             start_first=self._starts_first(first),
             stop_grace_s=timeout_s,
-            ready_within_s=first.startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
+            ready_within_s=startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             has_volume=first.has_volume,
             needs_volume=endpoint.needs_volume(first),
             caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
         )
+
+    def _probes_old(self, old: Container) -> bool:
+        """Note how the old container answers, once for this rollout. Return whether that is still under way."""
+        if self._background.begun(self._key, PROBED):
+            return False
+        if self._endpoint.ports.ask(self._call.service, old, confirm_s=0):
+            return True
+        self._background.begin(self._key, PROBED, str)
+        return False
 
     def _await_files(self, container: Container) -> None:
         """A plane that has just started does not know the jobs and hooks of a deploy yet."""
@@ -373,6 +386,8 @@ class _Steps:
         return refusal is not None and refusal.code == "denied"
 
     def _awaited(self, container: Container) -> Copy:
+        watches_port = self._rollout.stopped or self._endpoint.state.history(container.id).port_wait is not None
+        listened = bool(watches_port) and self._endpoint.ports.has_listened(self._call.service, container)
         if container.health != "healthy" and self._endpoint.probe([[container]], self._endpoint.clock.now()):
             container = self._endpoint.checks.applied_to(container)
         copy = self._copy(container)
@@ -381,7 +396,7 @@ class _Steps:
             copy = self._copy(container := fresh)
         age = self._endpoint.clock.now() - container.started_at
         earlier_s = self._endpoint.replica(container).crashed_after_s
-        copy = replace(copy, ran_s=self._run_s(container))
+        copy = replace(copy, ran_s=self._run_s(container), listened=listened)
         if container.restart_count and container.alive:
             further = container.state == "running" and outlasts(age, earlier_s)
             copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
@@ -389,11 +404,6 @@ class _Steps:
         if container.state == "running" and not hooked and self._endpoint.compose.declared(container).post_start:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))
         return copy
-
-    def _may_have_served(self, container: Container) -> bool:
-        """A health check may first run long after the start, and the later runs of a crash loop may be the shortest."""
-        earlier_s = seconds(self._endpoint.state.history(container.id).longest_run)
-        return max(earlier_s, self._run_s(container)) > SERVES_AFTER_S
 
     def _run_s(self, container: Container) -> float:
         """The length of its latest run, or of the runs of its crash loop if those were longer."""
@@ -484,8 +494,6 @@ class _Steps:
         if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
             images.keep(self._endpoint, self._call.service)
             self.operation.note(self._moved_data(old, image_id))
-            if self._call.request.is_manual and not self._rollout.replaced and self._may_lose_data(old, image_id):
-                self.operation.note(database_in_layer(self._endpoint.engine, old, READ_TIMEOUT_S))
         if self._kind == Kind.ROLLBACK and (shortfall := self._shortfall(created)):
             self.operation.evidence[UNRESTORED] = shortfall
 
@@ -540,6 +548,8 @@ class _Steps:
             self._suspend_restarts(old)
             recreate.rename(self.operation, old, labels.OLD)
             recreate.rename(self.operation, new, "")
+        if old is not None and self._kind == Kind.DEPLOY:
+            self._endpoint.ports.expect(self._call.service, old, new)
         try:
             recreate.start(self.operation, new.id, beside=self._rollout.start_first)
         except Refused as error:
@@ -560,12 +570,28 @@ class _Steps:
         own = self._kind == Kind.DEPLOY and self._endpoint.state.history(old.id).own_key == self._key
         return own and old.has_volume and old.exit_code == 137 and old.stop_timeout_s >= STOP_TIMEOUT_S
 
+    def _save_files(self, old: Container, new: Container) -> None:
+        """Keep the old container until its files are saved. Raises NotCalled meanwhile, and Refused on a failure."""
+        name = old.id + SAVE
+        if not self._background.begun(self._key, name):
+            self._in_background(name, lambda operation: saved_files.save(operation, old, new))
+        try:
+            note = self._background.result(self._key, name, max(0.0, self.operation.left_s / 2))
+        except TimeoutError:
+            self.operation.wrote = False
+            raise NotCalled(f"the files of {old.name} are still being saved") from None
+        except (EngineError, NoResponse, Refused) as error:
+            raise Refused(f"the files outside the volumes of {old.name} cannot be saved: {error}") from error
+        self.operation.note(note)
+
     def _commit(self, old: Container | None, new: Container) -> None:
         if new.labels.get(labels.ACTION) == self._key:
             if old is not None and self._was_killed(old):
                 self.operation.note(_WAS_KILLED)
                 self.operation.evidence[UNSAVED] = True
-            self._endpoint.state.update(new.id, committed=True)
+            if old is not None and self._kind in ROLLOUTS and saved_files.applies(self._call.service):
+                self._save_files(old, new)
+            self._endpoint.state.update(new.id, committed=True, port_wait=None)
             recreate.complete(self.operation, new, old)
             if self._rollout.start_first:
                 recreate.note_takeover(self.operation, new)
@@ -605,8 +631,6 @@ class _Steps:
         elif old is not None and new is not None:
             capture = Capture(self._endpoint, None, LINES_READ, BYTES_READ)
             output = excerpt(capture.tail(new).lines) if halt and halt.code == NOT_UP else ""
-            if self._rollout.stopped and self._may_have_served(new):
-                self._endpoint.state.record_unproven_run(self._spec.selector, self._endpoint.clock.now())
             if self._was_killed(old):
                 self.operation.note(_WAS_KILLED)
             restart = (halt is None or halt.code != "target_changed") and not self._endpoint.replica(old, new).job

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from fleetwarden.adapters.substrates.docker.actions.followed_images import REMOVE_S, old_image_removals, tag_move
+from fleetwarden.adapters.substrates.docker.actions.followed_images import old_image_removals, tag_move
 from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, require_sdk
-from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import described, removal_paths
+from fleetwarden.adapters.substrates.docker.data import snapshot_volumes
+from fleetwarden.adapters.substrates.docker.data.stored_copies import StoredCopies
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
@@ -17,8 +18,9 @@ from fleetwarden.adapters.substrates.docker.workloads.container import restarted
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
-from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
 from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.specs.rollout import SnapshotBlock
 from fleetwarden.ports.substrates import ImageChange, SubstrateContext, Usage
 
 __all__ = ["DockerSubstrate"]
@@ -65,16 +67,38 @@ class DockerSubstrate:
     def expired_images(self, service: Service) -> Iterator[ImageChange]:
         return self.observer.endpoint(spec_of(service)).kept_images.removals(service)
 
+    def probe_ports(self, service: Service) -> bool:
+        if not self.observer.serves(service):
+            return False
+        spec = spec_of(service)
+        endpoint = self.observer.endpoint(spec)
+        newest = max(endpoint.last.get(spec.selector, ()), key=lambda each: each.container.created_at, default=None)
+        return newest is not None and endpoint.ports.ask(service, newest.container)
+
     def keeps_snapshots(self, service: Service) -> bool:
         return self.observer.serves(service) and not spec_of(service).swarm
 
     def snapshots(self, service: Service) -> Sequence[Snapshot]:
-        return described(self.observer.endpoint(spec_of(service)), spec_of(service))
+        return snapshot_volumes.described(self.observer.endpoint(spec_of(service)), spec_of(service))
 
     def remove_snapshot(self, service: Service, snapshot: Snapshot) -> None:
-        engine = self.observer.endpoint(spec_of(service)).engine
-        for path in removal_paths(engine, snapshot):
-            engine.write("DELETE", path, None, {}, REMOVE_S)
+        spec, block = spec_of(service), service.rollout.snapshot or SnapshotBlock()
+        snapshot_volumes.remove(self.observer.endpoint(spec), spec.selector, snapshot, block.image)
+
+    def take_snapshot(self, service: Service, snapshot: str) -> None:
+        self._copies(service).take(snapshot)
+
+    def equals_snapshot(self, service: Service, snapshot: str) -> bool:
+        return self._copies(service).equals(snapshot)
+
+    def snapshot_files(self, service: Service, snapshot: Snapshot, path: str) -> Listing:
+        return self._copies(service).files(snapshot, path)
+
+    def export_snapshot(self, service: Service, snapshot: Snapshot, path: str) -> Iterator[bytes]:
+        return self._copies(service).export(snapshot, path)
+
+    def _copies(self, service: Service) -> StoredCopies:
+        return StoredCopies(self.observer.endpoint(spec_of(service)), service)
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
         request = record.request

@@ -11,7 +11,6 @@ import contextlib
 import errno
 import os
 import re
-import selectors
 import signal
 import socket
 import ssl
@@ -28,7 +27,7 @@ import psutil
 
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 
-__all__ = ["ProbePool", "accepting", "command_probe", "has_route", "http_probe", "local_networks", "tcp_probe"]
+__all__ = ["ProbePool", "command_probe", "has_route", "http_probe", "tcp_probe"]
 
 # Errors caused by this machine or the configuration, not by the probed instance.
 _NOT_ASKED = frozenset(
@@ -85,35 +84,6 @@ def tcp_probe(port: int, timeout_s: float, host: str = "127.0.0.1") -> ProbeResu
         return ProbeResult(False, f"port {port} did not accept within {timeout_s:g} s")
     except (OSError, OverflowError) as error:
         return _failed(error, f"port {port}: ")
-
-
-def accepting(targets: Sequence[tuple[str, int]], timeout_s: float) -> dict[tuple[str, int], bool]:
-    """Connect to these IPv4 addresses and ports at once, and return for each whether it accepts or refuses.
-
-    A target that does neither in time is left out.
-    """
-    answers: dict[tuple[str, int], bool] = {}
-    deadline = _Deadline(timeout_s)
-    for first in range(0, len(targets), _CONNECTIONS_MAX):
-        # The timeout is an OSError too, and so is a lack of sockets.
-        with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-            selector = stack.enter_context(selectors.DefaultSelector())
-            for target in targets[first : first + _CONNECTIONS_MAX]:
-                connection = stack.enter_context(socket.socket())
-                connection.settimeout(0)
-                error = connection.connect_ex(target)
-                if error in (0, errno.EINPROGRESS):
-                    selector.register(connection, selectors.EVENT_WRITE, (connection, target))
-                elif error == errno.ECONNREFUSED:
-                    answers[target] = False
-            while selector.get_map():
-                for key, _ in selector.select(deadline.left()):
-                    connection, target = key.data
-                    selector.unregister(connection)
-                    error = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-                    if error in (0, errno.ECONNREFUSED):
-                        answers[target] = error == 0
-    return answers
 
 
 def local_networks() -> set[IPv4Network]:

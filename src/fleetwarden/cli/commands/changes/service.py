@@ -99,9 +99,18 @@ def rollback(
     call: Call,
     service: ServiceArgument,
     version: Annotated[str | None, typer.Argument(metavar="[VERSION]", help="Default: the stable one.")] = None,
+    with_data: Annotated[
+        bool | None,
+        typer.Option(
+            "--with-data/--keep-data",
+            help="Restore the snapshot from before the update, or keep the data. Default: restore if it is failing.",
+            show_default=False,
+        ),
+    ] = None,
     reason: Reason = REASON,
     wait: Wait = False,
     break_glass: BreakGlass = False,
 ) -> None:
     """Roll a service back to an earlier version."""
-    _propose(call, "rollback", service, reason, wait, break_glass, version=version)
+    data = None if with_data is None else "restore" if with_data else "keep"
+    _propose(call, "rollback", service, reason, wait, break_glass, version=version, data=data)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+import time
 from typing import Annotated
 from urllib.parse import quote
 
@@ -12,14 +14,16 @@ from fleetwarden.cli.commands.changes.service import REASON, Reason, Wait
 from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
-from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.images import with_image_id
-from fleetwarden.presentation.snapshots import size_of, state_of, taken_before, time_of
+from fleetwarden.presentation.snapshots import in_units, left_out_of, size_of, state_of, taken_before, time_of
 
 __all__ = ["snapshots"]
 
-snapshots = group("snapshots", "list", "List, restore or remove the copies of a service's data.")
+snapshots = group("snapshots", "list", "List, take, read, restore or remove the copies of a service's data.")
 SnapshotArgument = Annotated[str, typer.Argument(metavar="ID", help="The snapshot, from the list.")]
+PathArgument = Annotated[str, typer.Argument(metavar="[PATH]", help="A path as the service sees it. Default: all.")]
+PROGRESS_S = 5.0
 
 
 def _path(service: str) -> str:
@@ -34,7 +38,7 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
     if call.as_json:
         call.show_json(body)
     elif not body["items"]:
-        call.screen.line(f"{service} has no snapshots. Each deploy makes one if rollout.snapshot is set.")
+        call.screen.line(f"{service} has no snapshots. A deploy that stops it takes one of its volumes.")
     else:
         from fleetwarden.domain.rollouts.names import short
 
@@ -51,10 +55,75 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
             for each in body["items"]
         ]
         call.screen.table(("ID", "TAKEN", "WHEN", "VERSION", "SIZE", "STATE"), rows)
+        for line in dict.fromkeys(line for each in body["items"] for line in left_out_of(each)):
+            call.screen.line(line)
         if any(each.get("unique_writes") for each in body["items"]):
             call.screen.line(
                 f"A copy with such writes is kept until you run: fleetwarden snapshots remove {service} ID"
             )
+
+
+@snapshots.command("take")
+@connected
+def take(call: Call, service: ServiceArgument) -> None:
+    """Copy a service's data now, without stopping it. The copy is kept until you remove it."""
+    plane, began = call.plane(), time.monotonic()
+    snapshot, reported_s = plane.ask("POST", _path(service)).body["id"], 0.0
+    while True:
+        found = next((each for each in plane.get(_path(service))["items"] if each["id"] == snapshot), None)
+        if found is None:
+            raise NotFound(f"the snapshot {snapshot} was removed before it was complete")
+        if found["complete"]:
+            break
+        if found["failure"]:
+            plane.delete(f"{_path(service)}/{snapshot}")
+            raise FleetError(f"no snapshot was taken: {found['failure']}")
+        if (elapsed_s := time.monotonic() - began) >= reported_s + PROGRESS_S:
+            call.progress(f"still copying after {elapsed_s:.0f} s")
+            reported_s = elapsed_s
+        time.sleep(0.5)
+    if call.as_json:
+        call.show_json(found)
+        return
+    call.screen.line(f"The snapshot {snapshot} of {service} is complete, and takes {size_of(found)}.")
+    for line in left_out_of(found):
+        call.screen.line(line)
+
+
+@snapshots.command("files")
+@connected
+def files(call: Call, service: ServiceArgument, snapshot: SnapshotArgument, path: PathArgument = "/") -> None:
+    """List a folder of a snapshot (admin only)."""
+    body = call.plane().get(f"{_path(service)}/{quote(snapshot, safe='')}/files", {"path": path})
+    if call.as_json:
+        call.show_json(body)
+        return
+    rows = [
+        (
+            each["path"] + "/" * (each["kind"] == "folder"),
+            in_units(each["size_bytes"]) if each["kind"] == "file" else each["kind"],
+            f"{each['modified_at'][:19]}Z",
+        )
+        for each in body["items"]
+    ]
+    call.screen.table(("PATH", "SIZE", "MODIFIED"), rows)
+    if body["total"] > len(rows):
+        call.screen.line(f"These are the first {len(rows):,} of {body['total']:,} entries.")
+
+
+@snapshots.command("export")
+@connected
+def export(call: Call, service: ServiceArgument, snapshot: SnapshotArgument, path: PathArgument = "/") -> None:
+    """Write a snapshot, or a file or folder of it, to standard output as a tar archive (admin only)."""
+    if sys.stdout.isatty() or call.as_json:
+        hint = "add > copy.tar or | tar x, and with docker compose exec, the option -T"
+        raise Misconfigured("the output is a tar archive, which is neither JSON nor fit for a terminal", hint=hint)
+    size, reported_at = 0, time.monotonic()
+    for chunk in call.plane().download(f"{_path(service)}/{quote(snapshot, safe='')}/archive", {"path": path}):
+        size += sys.stdout.buffer.write(chunk)
+        if time.monotonic() >= reported_at + PROGRESS_S:
+            print(f"exported {in_units(size)}", file=sys.stderr)
+            reported_at = time.monotonic()
 
 
 @snapshots.command("restore")

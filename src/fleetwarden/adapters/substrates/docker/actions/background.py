@@ -48,6 +48,14 @@ class Background:
     def running(self, key: str, name: str) -> bool:
         return (future := self._calls.get((key, name))) is not None and not future.done()
 
+    def result(self, key: str, name: str, timeout_s: float) -> str:
+        """Wait for a call, or raise TimeoutError. A call that has raised is forgotten, so that it can begin again."""
+        future = self._calls[key, name]
+        if future.exception(timeout_s) is not None:
+            with self._lock:
+                del self._calls[key, name]
+        return future.result()
+
     def refusal(self, key: str, name: str) -> Refused | None:
         """The engine's rejection of the call, if it came after `begin` had returned."""
         error = future.exception() if (future := self._calls.get((key, name))) is not None and future.done() else None

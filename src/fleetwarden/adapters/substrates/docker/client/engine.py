@@ -14,7 +14,7 @@ from contextlib import closing, contextmanager, suppress
 from copy import copy
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 import msgspec
 
@@ -39,6 +39,7 @@ RACE_REPEATS = 9
 API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
 OUTPUT_MAX = 131_072  # bytes
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
+_TYPE_BITS = 0x8F280000  # of a file mode as the engine reports it; a regular file has none of them
 _NETWORK_AND_IMAGE_EVENTS = ("connect", "disconnect", "pull", "push", "load", "tag", "untag", "delete")
 
 
@@ -110,10 +111,13 @@ class Engine:
 
     def modified_at(self, container_id: str, path: str) -> str:
         """The modification time of a path. For a bind mount, Docker reads it from the current source on the host."""
+        return str(self._status_of(container_id, path)["mtime"])
+
+    def _status_of(self, container_id: str, path: str) -> Json:
         with self._client() as client:
             options = {"params": {"path": path}, "timeout": READ_TIMEOUT_S}
             headers = _request(client, "HEAD", f"/containers/{container_id}/archive", **options).headers
-            return str(json.loads(base64.b64decode(headers.get("X-Docker-Container-Path-Stat", "")))["mtime"])
+            return dict(json.loads(base64.b64decode(headers.get("X-Docker-Container-Path-Stat", ""))))
 
     def find(self, path: str, **query: object) -> Json | None:
         """The object, or None if it does not exist."""
@@ -147,6 +151,40 @@ class Engine:
             response = self._send(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
             reply = {} if response.content.strip() in (b"", b"OK") else response.json()  # Podman may send that word
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
+
+    def size_of_file(self, container_id: str, path: str) -> int | None:
+        """The size of a regular file, 0 for any other entry, or None if the container has no such path."""
+        try:
+            status = self._status_of(container_id, path)
+        except EngineError as error:
+            if error.status == 404:
+                return None
+            raise
+        return int(status["size"]) if not status["mode"] & _TYPE_BITS else 0
+
+    @contextmanager
+    def download(self, container_id: str, path: str) -> Iterator[BinaryIO]:
+        """Open the tar archive of a container's file or folder."""
+        options = {"params": {"path": path}, "timeout": (READ_TIMEOUT_S, STREAM_IDLE_S), "stream": True}
+        with (
+            self._client() as client,
+            _request(client, "GET", f"/containers/{container_id}/archive", **options) as sent,
+        ):
+            sent.raw.decode_content = True
+            yield sent.raw
+
+    def upload(self, container_id: str, folder: str, archive: Iterable[bytes]) -> None:
+        """Unpack a tar archive in a folder of a container."""
+        options = {"params": {"path": folder}, "timeout": (READ_TIMEOUT_S, STREAM_IDLE_S), "data": archive}
+        with self._client() as client:
+            _request(client, "PUT", f"/containers/{container_id}/archive", **options)
+
+    def import_image(self, archive: bytes, repository: str, tag: str, changes: Sequence[str], timeout_s: float) -> None:
+        """Make an image of a root file system. `changes` are instructions such as `ENV`."""
+        query = {"fromSrc": "-", "repo": f"{repository}:{tag}", "changes": changes}
+        with self._client() as client:
+            headers = {"Content-Type": "application/x-tar"}
+            _request(client, "POST", "/images/create", params=query, data=archive, headers=headers, timeout=timeout_s)
 
     def missing_source(self, mounts: Iterable[Json]) -> str:
         """The first source of a bind mount that the host lacks, or "".

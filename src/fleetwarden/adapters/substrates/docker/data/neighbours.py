@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.docker.data.copier import IsMember, Sharing
 from fleetwarden.adapters.substrates.docker.data.places import Mount, Places, location, mount_at, mounts_of
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.configuration import ANONYMOUS_VOLUME
@@ -12,7 +14,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
 __all__ = ["Neighbours"]
 
-PROBES = ("fleetwarden-check-", "fleetwarden-locate-")  # the checks of any snapshot, which change no data
+CHECKS = ("fleetwarden-check-", "fleetwarden-locate-")  # of any snapshot; they change no data
 
 
 class Neighbours:
@@ -26,14 +28,41 @@ class Neighbours:
     ) -> None:
         self._endpoint, self._places, self._ignored = endpoint, places, ignored
         self._own_mounts = [mount for path in paths if (mount := mount_at(own, path)) is not None]
-        self.folders = list(filter(None, (location(own, path) for path in paths)))
+        self._plane = own_container_id()  # it may have the folder of all Compose projects mounted
+        self._folders = {path: place for path in paths if (place := location(own, path))}
 
-    def writers(self, *, stopped_too: bool = False) -> list[Container]:
+    def writers(self, sharing: Sharing, is_member: IsMember, *, stopped_too: bool = False) -> list[Container]:
+        """Return the containers that can write to the data, but for outsiders in the parts that are known as theirs."""
+        exclusive = [place for path, place in self._folders.items() if path not in sharing.shared]
+
         def can_write(container: Container) -> bool:
-            mounts = (each for each in self._mounts(container) if each.writable)
-            return any(self._places.overlaps(each.source, self.folders) for each in mounts)
+            sources = [each.source for each in self._mounts(container) if each.writable]
+            if is_member(container):
+                return any(self._places.overlaps(source, self._folders.values()) for source in sources)
+            outside = (each for each in sources if set(self._inner(each)).isdisjoint(sharing.excluded))
+            return any(self._places.overlaps(source, exclusive) for source in outside)
 
         return list(filter(can_write, self._containers(stopped_too=stopped_too)))
+
+    def sharing(self, is_member: IsMember) -> Sharing:
+        """Divide the data with the running outsiders that can write to it.
+
+        A part that an outsider mounts on its own is that outsider's. A folder that it can write to whole is shared.
+        """
+        outsiders = (each for each in self._containers() if not is_member(each))
+        sources = {mount.source for each in outsiders for mount in self._mounts(each) if mount.writable}
+        shared = (
+            path
+            for path, place in self._folders.items()
+            if any(self._places.overlaps(each, [place]) and not self._places.relative(each, place) for each in sources)
+        )
+        excluded = {path for source in sources for path in self._inner(source)}
+        return Sharing(declared=False, shared=tuple(shared), excluded=tuple(sorted(excluded)))
+
+    def _inner(self, source: str) -> list[str]:
+        """Return the service's paths for a place of the host that lies within its folders."""
+        ways = ((path, self._places.relative(source, place)) for path, place in self._folders.items())
+        return [f"{path}/{way}" for path, way in ways if way]
 
     def mounted_below(self, mount: Mount) -> Iterator[tuple[str, str]]:
         """Yield each relative path below this mount that a running container has mounted, and the container's name."""
@@ -55,8 +84,9 @@ class Neighbours:
 
     def _containers(self, *, stopped_too: bool = False) -> Iterator[Container]:
         for entry in self._endpoint.listed:
-            is_probe = labels.ACTION in (entry.labels or {}) and entry.name.startswith(PROBES)
-            if is_probe or entry.name in self._ignored or (entry.state == "exited" and not stopped_too):
+            is_probe = labels.ACTION in (entry.labels or {}) and entry.name.startswith(CHECKS)
+            is_ours = is_probe or entry.name in self._ignored or entry.id == self._plane
+            if is_ours or (entry.state == "exited" and not stopped_too):
                 continue
             container = self._endpoint.inventory.details(entry)
             if container is not None and (stopped_too or container.alive):

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from functools import cached_property
+from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property, partial
 
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
-from fleetwarden.adapters.substrates.docker.client.engine import Json
-from fleetwarden.adapters.substrates.docker.data import copier
+from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
+from fleetwarden.adapters.substrates.docker.data import copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
 from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.neighbours import Neighbours
@@ -24,6 +25,7 @@ from fleetwarden.adapters.substrates.docker.data.places import (
     within,
     writable_mounts,
 )
+from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import CopyFacts
 from fleetwarden.domain.actions import Kind, Revision
@@ -32,26 +34,25 @@ from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.rollout_state import Failed, Rollout, Task
 from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Run, Snapshot, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Occasion, Run, Snapshot, snapshot_id
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
-__all__ = ["SnapshotTasks", "is_member"]
+__all__ = ["InBackground", "SnapshotTasks", "is_member"]
 
-LOCATE = "locate"  # the second container of a check
-BASIC_TOOLS = "the copier's tools keep no extended attributes, ACLs or holes: to keep them, set rollout.snapshot.image"
+LOCATE = "locate"  # the first container of a check
+REMOVAL = " remove copies"
+WAYS_ON = "to update it without a copy, set rollout.snapshot: off"
+
+InBackground = Callable[[str, Callable[[Operation], str | None]], None]
 
 
 def is_member(operation: Operation, container: Container) -> bool:
     """Whether a container belongs to the service, or to another one that stops with it."""
-    specs = labels.specs_of(container.name, container.labels)
-    return any(each.selector in _selectors(operation) for each in specs)
-
-
-def _selectors(operation: Operation) -> set[str]:
     application = application_of(operation.call.request)
     members = () if application is None else application.members
-    return {operation.spec.selector, *(each.workload for each in members if each.stepped)}
+    selectors = {operation.spec.selector, *(each.workload for each in members if each.stepped)}
+    return any(each.selector in selectors for each in labels.specs_of(container.name, container.labels))
 
 
 class SnapshotTasks:
@@ -72,25 +73,28 @@ class SnapshotTasks:
         self._operation, self._rollout, self._own, self._old = operation, rollout, own, old
         self._paths, self._source = paths, source
         self._endpoint, self._engine, self._key = operation.endpoint, operation.engine, operation.call.key
-        self._block = operation.call.service.rollout.snapshot or SnapshotBlock(paths=())
+        self._block = operation.call.service.rollout.snapshot or SnapshotBlock()
         self._deploys = operation.call.request.kind == Kind.DEPLOY
         self._first = Task.COPY if self._deploys else Task.RESTORE  # the task that the check precedes
+        self._is_member = partial(is_member, operation)
 
     # Results
 
     def added_to(self, data: Data) -> Data:
-        writers = self._neighbours.writers()
+        writers = self._writers()
         unused = self._unfinished and self._engine.find(f"/volumes/{self._unfinished}")
-        restored = self._helpers[Task.RESTORE] is not None
+        runs = {Task.CHECK: self._check(), Task.COPY: self._run_of(Task.COPY), Task.RESTORE: self._restore()}
+        restored = self._report(Task.RESTORE) if runs[Task.RESTORE].state is JobState.ENDED else None
         return replace(
             data,
-            runs={Task.CHECK: self._check(), Task.COPY: self._run_of(Task.COPY), Task.RESTORE: self._restore()},
+            runs=runs,
             paths=tuple(self._paths),
+            uncovered=data.uncovered or bool(restored and restored.changed),
             obstacle="" if self._rollout.stopped else self._obstacle(writers),
             writer=next((each.name for each in writers), ""),
             tidy=not (any(self._helpers.values()) or unused or self._facts(Task.RESTORE).locked),
-            unique_writes=self._facts(Task.RESTORE).unique_writes,
-            caveats=tuple(self._caveats()) if restored else (),
+            set_aside=None if restored is None or self._rollout.evidence.get(REPEATS) else restored.differing,
+            caveats=() if restored is None else tuple(self._caveats(restored)),
         )
 
     def _name(self, task: str) -> str:
@@ -100,6 +104,10 @@ class SnapshotTasks:
     def _helpers(self) -> dict[str, Container | None]:
         return {task: self._endpoint.inventory.inspect(self._name(task)) for task in (*Task, LOCATE)}
 
+    def _report(self, task: Task) -> copier.Report:
+        helper = self._helpers[task]
+        return copier.Report() if helper is None else copier.report_of(self._engine, helper.id)
+
     def _facts(self, task: Task) -> CopyFacts:
         """Those of the copy that a task makes."""
         return self._endpoint.state.copy_facts(self._operation.spec.selector, snapshot_id(self._key, task))
@@ -108,67 +116,61 @@ class SnapshotTasks:
         self._endpoint.state.record_copy(self._operation.spec.selector, snapshot_id(self._key, task), **facts)
 
     def _run_of(self, task: str) -> Run:
-        run = copier.run_of(self._engine, helper := self._helpers[task])
-        if helper is None or not run.failure:
-            return run
-        return replace(run, failure=copier.with_service_paths(run.failure, self._mounts_in(helper)))
-
-    def _mounts_in(self, helper: Container) -> list[Mount]:
-        """The service's mounts in the order in which a copier has them."""
-        own = {each.source: each for each in writable_mounts(self._own)}
-        return [own.get(each.source, each) for each in copier.data_mounts(helper)]
+        run = copier.run_of(self._engine, self._helpers[task])
+        holds_update = run.failure and task != Task.RESTORE and self._deploys and not self._block.paths
+        return replace(run, failure=f"{run.failure} ({WAYS_ON})") if holds_update else run
 
     def _check(self) -> Run:
-        """The result of the script, and then what only the plane can judge from its report."""
-        run, helper = self._run_of(Task.CHECK), self._helpers[Task.CHECK]
-        if helper is None or run.state is not JobState.ENDED or run.failure or Task.CHECK in self._rollout.tasks:
+        """The locator runs first. The check is absent after it, so that the rollout starts the task once more."""
+        located, run = self._run_of(LOCATE), self._run_of(Task.CHECK)
+        if Task.CHECK in self._rollout.tasks:
             return run
-        located = self._run_of(LOCATE)
-        if located.state is not JobState.ENDED:
-            return located
-        if located.failure or not self._places.resolved:
-            cause = located.failure or "the engine did not return the output of a container"
-            return replace(run, failure=f"other paths to it cannot be ruled out: {cause}")
-        report = copier.report_of(self._engine, helper.id)
-        return replace(run, failure=report.uncovered_link(self._own, self._mounts_in(helper)))
+        if run.state is JobState.ABSENT:
+            if located.state is JobState.ENDED and not (located.failure or self._places.resolved):
+                return replace(located, failure="the engine did not return the output of a container")
+            return located if located.state is JobState.RUNNING or located.failure else run
+        if run.state is JobState.ENDED and not run.failure:
+            return replace(run, failure=self._report(Task.CHECK).uncovered_link(self._own))
+        return run
 
     def _restore(self) -> Run:
         run, helper = self._run_of(Task.RESTORE), self._helpers[Task.RESTORE]
         if helper is None or run.state is not JobState.ENDED:
             return run
-        writers = self._neighbours.writers(stopped_too=True)
+        writers = self._writers(stopped_too=True)
         since = (each for each in writers if each.alive or each.finished_at > helper.started_at > 0)
         spoilers = (each for each in since if run.failure or each.started_at < helper.finished_at)
         return replace(run, spoilt_by=next((each.name for each in spoilers), ""))
 
-    def _caveats(self) -> Iterator[str]:
+    def _caveats(self, report: copier.Report) -> Iterator[str]:
         """Describe each thing that the restore could not bring back."""
-        helper, selector = self._helpers[Task.RESTORE], self._operation.spec.selector
-        if helper is None or helper.alive:
-            return
         if missing := [path for path in self._paths if path not in self._paths_in(self._source_folders)]:
             yield f"the snapshot lacks {listed(missing)}, which was not restored"
-        report = copier.report_of(self._engine, helper.id)
-        if report.cut_off:
+        if report.changed:
+            yield f"{listed(list(report.changed))} had no copy, and has changed since the update"
+        left_out = self._endpoint.state.copy_facts(self._operation.spec.selector, self._source).left_out
+        if others := [path for path in left_out if path not in report.changed]:
+            yield f"{listed(others)} had no copy, and was left as it is"
+        if report.cut:
             parts = self._mounted_parts(copier.folders_of(self._own, self._source_folders))
-            if names := sorted({name for path, name in parts if path in report.cut_off}):
+            if names := sorted({name for path, name in parts if path in report.cut}):
                 yield f"a file or folder that other containers had mounted was replaced: restart {listed(names)}"
-        if report.tools == copier.BASIC or self._endpoint.state.copy_facts(selector, self._source).basic_tools:
-            yield BASIC_TOOLS
 
     def _obstacle(self, writers: Sequence[Container]) -> str:
         if not self._paths:
             name = self._operation.call.service.name
-            return f"it has no snapshot {self._source}; see fleetwarden snapshots list {name}"
+            return f"it has no snapshot {self._source} that can be restored; see fleetwarden snapshots list {name}"
         for path in self._paths:
             if (mount := mount_at(self._own, path)) is None:
                 return f"{path} is in no writable volume or bind mount: correct rollout.snapshot"
             if any(location(each, path) != location(self._own, path) for each in self._old):
                 return f"each replica has its own {path}, which a snapshot cannot hold: use a named volume"
-            inner = (each.destination for each in writable_mounts(self._own) if each != mount)
+            inner = (
+                each.destination for each in writable_mounts(self._own) if each != mount and self._sharing.declared
+            )
             if other := next((each for each in inner if within(each, path) and each not in self._paths), ""):
                 return f"{other} is another mount within {path}: add it to rollout.snapshot, or mount it read-only"
-        outside = (each for each in writers if not is_member(self._operation, each))
+        outside = (each for each in writers if not self._is_member(each))
         remedy = "stop it" + ", mount the data read-only there, or put it into the same follow.set" * self._deploys
         return next((f"{each.name} can write to its data too: {remedy}" for each in outside), "")
 
@@ -180,20 +182,37 @@ class SnapshotTasks:
         locator = self._helpers[LOCATE]
         if locator is None or locator.state != "exited":
             return Places(self._facts(self._first).places)
-        found = Places.from_mountinfo(copier.output_of(self._engine, locator.id, stdout=1), mounts_of(locator))
+        found = Places.from_mountinfo(helpers.output_of(self._engine, locator.id, stdout=1), mounts_of(locator))
         return found.near(mount.source for path in self._paths if (mount := mount_at(self._own, path)))
 
     @cached_property
     def _neighbours(self) -> Neighbours:
         return Neighbours(self._endpoint, self._own, self._paths, self._places, [self._name(task) for task in Task])
 
+    def _writers(self, *, stopped_too: bool = False) -> list[Container]:
+        return self._neighbours.writers(self._sharing, self._is_member, stopped_too=stopped_too)
+
+    @cached_property
+    def _source_volume(self) -> Json | None:
+        return self._engine.find(f"/volumes/{volumes.volume_name(self._source)}")
+
+    @cached_property
+    def _sharing(self) -> copier.Sharing:
+        """It is fixed when the snapshot begins. A restore also spares the parts that outsiders have mounted since."""
+        if self._source_volume is None:
+            is_automatic = self._deploys and not self._block.paths
+            return self._neighbours.sharing(self._is_member) if is_automatic else copier.Sharing()
+        stored = volumes.sharing_in(self._source_volume)
+        if self._deploys or stored.declared:
+            return stored
+        return replace(stored, excluded=(*stored.excluded, *self._neighbours.sharing(self._is_member).excluded))
+
     @cached_property
     def _source_folders(self) -> list[str]:
         """The folders of the snapshot to restore, or else those that a new one gets."""
-        volume = self._engine.find(f"/volumes/{volumes.volume_name(self._source)}")
-        if volume is None:
+        if self._source_volume is None:
             return folders_to_copy(self._own, self._paths)
-        return volumes.folders_in(volume, self._own, self._paths)
+        return volumes.folders_in(self._source_volume, self._own, self._paths)
 
     def _paths_in(self, folders: Sequence[str]) -> list[str]:
         """The declared paths that a copy of these folders includes."""
@@ -206,29 +225,45 @@ class SnapshotTasks:
         helper = self._helpers[task]
         if helper is not None and helper.alive:
             return
+        try:
+            image = self._block.image or helpers.helper_image(self._engine)
+            store = snapshot_store.ensure_store(self._engine)
+        except EngineError as error:
+            if error.status is None:
+                raise
+            raise Refused(f"{error} ({WAYS_ON})" if self._deploys else str(error)) from error
+        if task is Task.CHECK and self._run_of(LOCATE).state is not JobState.ENDED:
+            self._start(LOCATE, copier.locator_request(image, self._existing_mounts()))
+            return
         made = self._first if task is Task.CHECK else task
-        target = self._create_volume(made)
+        folders, sharing = copier.folders_of(self._own, self._source_folders), self._sharing
+        target, own_volume = snapshot_store.place_of(self._create_volume(made, store), "to")
+        source, source_volume = snapshot_store.place_of(self._source_volume if made is Task.RESTORE else None, "from")
         if task is Task.RESTORE:
-            self._record_restore(target)
+            self._endpoint.state.record_copy(self._operation.spec.selector, self._source, unrestored=True)
             self._lock_writers()
-        image = self._block.image or copier.own_image(self._engine) or self._own.image_id
-        if task is Task.CHECK:
-            self._start(LOCATE, copier.locator_request(image, self._key, self._existing_mounts()))
-        names = {"to": target["Name"]}
-        if made is Task.RESTORE and self._engine.find(f"/volumes/{volumes.volume_name(self._source)}"):
-            names["from"] = volumes.volume_name(self._source)
-        folders = copier.folders_of(self._own, self._source_folders)
-        self._start(task, copier.copier_request(image, self._key, task, folders, names, self._variables(folders)))
+        job = replace(self._job(made, folders), target=target, source=source)
+        name = {Task.COPY: "stage", Task.RESTORE: "check_restore"}[made] if task is Task.CHECK else task.value
+        mounted = {"store": snapshot_store.STORE} | own_volume | source_volume
+        self._start(task, copier.copier_request(image, name, job, mounted, folders, sharing))
 
-    def _variables(self, folders: Sequence[copier.Folder]) -> dict[str, object]:
-        """See copier.sh."""
-        mounted = sorted({path for path, _ in self._mounted_parts(folders)})
-        return {
-            "RESTORES": int(not self._deploys),
-            "MAX_KB": self._block.max_mb * 1024 if self._deploys else 0,
-            "REPEATS": self._rollout.evidence.get(REPEATS, 0),
-            "MOUNTED": "\n".join(mounted),
-        }
+    def _job(self, made: Task, folders: Sequence[copier.Folder]) -> copier.Job:
+        job = copier.Job(
+            max_kb=self._block.max_mb * 1024,
+            verified=not self._deploys,
+            repeats=int(self._rollout.evidence.get(REPEATS, 0)),
+            mounted=tuple(sorted({path for path, _ in self._mounted_parts(folders)})),
+        )
+        if made is Task.RESTORE:
+            return job
+        stored = volumes.all_snapshots(self._engine)
+        others = (each for each in stored.get(self._operation.spec.selector, ()) if each.id != self._source)
+        return replace(
+            job,
+            earlier=volumes.latest_folder(others),
+            known=tuple(each.id for own in stored.values() for each in own),
+            expendable=tuple(volumes.expendable(self._endpoint, stored, {self._source, *self._rollout.spared})),
+        )
 
     def _mounted_parts(self, folders: Sequence[copier.Folder]) -> Iterator[tuple[str, str]]:
         """Each part of the data that a running container has mounted, as a path of the copier, with that one's name."""
@@ -236,15 +271,20 @@ class SnapshotTasks:
             for path, name in self._neighbours.mounted_below(folder.mount):
                 yield folder.in_copier(path), name
 
-    def _create_volume(self, task: Task) -> Json:
+    def _create_volume(self, task: Task, store: Json) -> Json:
         """Return the volume for the copy that a task makes, which may exist already."""
         replaced, folders = task is Task.RESTORE, self._source_folders
         revision = self._last_writer() if replaced else self._own.revision
         now, paths = self._endpoint.clock.now(), self._paths_in(folders)
-        snapshot = volumes.new_snapshot(snapshot_id(self._key, task), revision, paths, now, replaced=replaced)
-        volume = self._operation.write("/volumes/create", volumes.description(snapshot, self._operation.spec, folders))
-        self._record(task, complete=self._facts(task).size_kb is not None)
-        return volume
+        snapshot = volumes.new_snapshot(
+            snapshot_id(self._key, task), revision, paths, now, Occasion.RESTORE if replaced else Occasion.DEPLOY
+        )
+        image = image_in(revision.definition) if replaced else ""
+        self._record(task, complete=self._facts(task).size_kb is not None, image=image)
+        if (existing := self._engine.find(f"/volumes/{snapshot.volume}")) is not None:
+            return existing
+        description = volumes.description(snapshot, self._operation.spec, folders, self._sharing, store)
+        return self._operation.write("/volumes/create", description)
 
     def _last_writer(self) -> Revision:
         """The revision whose data a restore sets aside. A deploy has removed its containers by then."""
@@ -252,20 +292,11 @@ class SnapshotTasks:
         others = (each.revision for each in self._old if not each.revision.matches(target))
         return target if self._deploys else next(others, self._own.revision)
 
-    def _record_restore(self, target: Json) -> None:
-        """Protect both copies from `keep`. Only the undo of a release that never served sets aside nothing of value."""
-        rollout, state = self._rollout, self._endpoint.state
-        ran = any(state.unproven_run(each) >= rollout.stopped_at for each in _selectors(self._operation))
-        disturbed = bool(rollout.evidence.get(REPEATS)) or rollout.keeps_writes
-        by_earlier_release = volumes.FOLDERS not in target["Labels"]
-        self._record(Task.RESTORE, unique_writes=not self._deploys or ran or disturbed or by_earlier_release)
-        state.record_copy(self._operation.spec.selector, self._source, unrestored=True)
-
     def _lock_writers(self) -> None:
         """Keep the stopped writers of its application and Compose project from starting, also while no plane runs."""
         project = {each.id for found in self._endpoint.project_of(self._own).values() for each in found}
-        stopped = (each for each in self._neighbours.writers(stopped_too=True) if not (each.alive or each.locked))
-        writers = [each for each in stopped if each.id in project or is_member(self._operation, each)]
+        stopped = (each for each in self._writers(stopped_too=True) if not (each.alive or each.locked))
+        writers = [each for each in stopped if each.id in project or self._is_member(each)]
         locked = {*self._facts(Task.RESTORE).locked, *(each.id for each in writers)}
         self._record(Task.RESTORE, locked=tuple(sorted(locked)))
         for container in writers:
@@ -283,6 +314,7 @@ class SnapshotTasks:
     def _start(self, task: str, request: Json) -> None:
         if (earlier := self._helpers[task]) is not None:
             self._remove(task, earlier)
+        request["Labels"][labels.ACTION] = self._key
         created = self._operation.write("/containers/create", request, name=self._name(task))["Id"]
         try:
             self._operation.write(f"/containers/{created}/start")
@@ -297,8 +329,11 @@ class SnapshotTasks:
         """Remove a task's container, and keep what it has reported."""
         if task == LOCATE:
             self._record(self._first, places=self._places.resolved)
-        elif task != Task.CHECK and (report := copier.report_of(self._engine, helper.id)).size_kb is not None:
-            self._record(Task(task), complete=True, size_kb=report.size_kb, basic_tools=report.tools == copier.BASIC)
+        elif task != Task.CHECK:
+            report = self._report(Task(task))
+            if report.copied is not None or (helper.state == "exited" and not helper.exit_code):
+                left_out = report.left_out_with(self._sharing)
+                self._record(Task(task), complete=True, size_kb=report.copied, left_out=left_out)
         self._operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
 
     @property
@@ -308,26 +343,41 @@ class SnapshotTasks:
         needed = rollout.halt is None or self._first in rollout.tasks or rollout.data is DataState.RESTORING
         return "" if needed else volumes.volume_name(snapshot_id(self._key, self._first))
 
-    def tidy(self) -> None:
+    def tidy(self, in_background: InBackground) -> None:
         operation, rollout = self._operation, self._rollout
         self._unlock_writers()
-        stored = volumes.snapshots(self._engine, operation.spec)
-        empty = [self._unfinished]
+        stored = volumes.all_snapshots(self._engine)
+        own = stored.get(operation.spec.selector, [])
+        worthless = {self._unfinished, *map(volumes.volume_name, self._report(Task.CHECK).evicted)}
         restore = copier.run_of(self._engine, self._helpers[Task.RESTORE])
-        if restore.state is JobState.ENDED and not restore.failure:
+        has_restored = restore.state is JobState.ENDED and not restore.failure
+        if has_restored:
             self._endpoint.state.record_copy(operation.spec.selector, self._source, unrestored=False)
-        if restore.how in (Failed.NO_SOURCE, Failed.UNTOUCHED):
-            empty.append(volumes.volume_name(snapshot_id(self._key, Task.RESTORE)))
-        for restored in (each for each in stored if each.id == self._source and Task.RESTORE in rollout.tasks):
+        nothing_differed = has_restored and self._report(Task.RESTORE).differing == 0
+        if restore.how in (Failed.NO_SOURCE, Failed.UNTOUCHED) or (
+            nothing_differed and REPEATS not in rollout.evidence
+        ):
+            worthless.add(volumes.volume_name(snapshot_id(self._key, Task.RESTORE)))
+        for restored in (each for each in own if each.id == self._source and Task.RESTORE in rollout.tasks):
             JobResets(operation, self._own).reset_since(restored.at)
         for task, helper in self._helpers.items():
             if helper is not None:
                 self._remove(task, helper)
-        surplus = [each for each in stored if each.volume in empty]
-        surplus += self._expired([each for each in stored if each not in surplus])
+        surplus = [each for found in stored.values() for each in found if each.volume in worthless]
+        surplus += self._expired([each for each in own if each not in surplus])
         for path in (path for each in surplus for path in volumes.removal_paths(self._engine, each)):
             operation.write(path, method="DELETE")
-        self._endpoint.state.forget_copies(operation.spec.selector, but={each.id for each in stored})
+        if removed := [each.id for each in surplus]:
+            self._endpoint.state.forget_copies(operation.spec.selector, removed)
+            in_background(REMOVAL, lambda _: self._remove_files(removed))
+
+    def _remove_files(self, snapshots: Sequence[str]) -> str:
+        """A later check removes whatever this leaves."""
+        try:
+            snapshot_store.remove_files(self._engine, snapshots, self._block.image)
+        except EngineError as error:
+            return str(error)
+        return ""
 
     def _unlock_writers(self) -> None:
         if locked := self._facts(Task.RESTORE).locked:
@@ -335,10 +385,10 @@ class SnapshotTasks:
                 self._operation.unlock(container)
             self._record(Task.RESTORE, locked=())
 
-    def _expired(self, stored: Sequence[Snapshot]) -> Iterator[Snapshot]:
+    def _expired(self, stored: Sequence[Snapshot]) -> list[Snapshot]:
         """Old copies go only after a new one is complete, and never one that is needed or has unique writes."""
-        spec, needed = self._operation.spec, {self._source, *self._rollout.spared}
-        counted = [each for each in stored if not volumes.holds_unique_writes(self._endpoint, spec, each)]
-        for task in {Task.COPY, Task.RESTORE}.intersection(self._rollout.tasks):
-            same = [each for each in counted if each.replaced == (task is Task.RESTORE)]
-            yield from (each for each in same[self._block.keep :] if each.id not in needed)
+        if Task.COPY not in self._rollout.tasks:
+            return []
+        selector, needed = self._operation.spec.selector, {self._source, *self._rollout.spared}
+        ordinary = volumes.ordinary(self._endpoint, selector, stored)
+        return [each for each in ordinary[self._block.keep :] if each.id not in needed]

@@ -1,46 +1,55 @@
-"""The stored copies of a workload's data. Each is a volume of the engine, whose labels describe it.
+"""The stored copies of a workload's data. Each has a volume of the engine, whose labels describe it.
 
-Labels cannot change, so the plane's state has what is learnt later. Without that record, as for a copy that 0.4.0 made,
-data that a restore has set aside counts as the only copy of its writes.
+Its files are in `snapshot_store`, or, in the first format, in that volume itself.
+Labels cannot change, so the plane's state has what is learnt later.
 """
 
 from __future__ import annotations
 
 import json
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import PurePosixPath
 
+import msgspec
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.data.copier import report_of
+from fleetwarden.adapters.substrates.docker.data import snapshot_store
+from fleetwarden.adapters.substrates.docker.data.copier import Sharing, report_of
 from fleetwarden.adapters.substrates.docker.data.places import mount_at, within
+from fleetwarden.adapters.substrates.docker.data.snapshot_store import LABEL
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Task
-from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.domain.rollouts.snapshots import Occasion, Snapshot
 
 __all__ = [
-    "FOLDERS",
+    "all_snapshots",
     "described",
     "description",
+    "expendable",
     "folders_in",
-    "holds_unique_writes",
+    "is_kept",
+    "latest_folder",
     "new_snapshot",
+    "ordinary",
+    "recorded_folders",
     "removal_paths",
+    "remove",
+    "sharing_in",
     "snapshots",
     "task_name",
     "volume_name",
 ]
 
-LABEL = "fleetwarden.snapshot"  # its value is the selector of the workload
 DETAILS = f"{LABEL}.details"
 FOLDERS = f"{LABEL}.folders"  # the paths whose copies are 1, 2, … in the volume
+SHARING = f"{LABEL}.sharing"
 
 
 def volume_name(snapshot: str) -> str:
@@ -62,30 +71,39 @@ def _copier_of(engine: Engine, snapshot: Snapshot) -> Json | None:
     return engine.find(f"/containers/{task_name(Task.RESTORE if snapshot.replaced else Task.COPY, snapshot.id)}/json")
 
 
-def description(snapshot: Snapshot, spec: DockerSpec, folders: Sequence[str]) -> Json:
+def description(snapshot: Snapshot, spec: DockerSpec, folders: Sequence[str], sharing: Sharing, store: Json) -> Json:
     """The request that creates its volume, or finds it."""
-    details = {name: getattr(snapshot, name) for name in ("id", "at", "paths", "replaced", "version", "definition")}
+    details = {name: getattr(snapshot, name) for name in ("id", "at", "paths", "occasion", "version", "definition")}
     marks = {LABEL: spec.selector, DETAILS: json.dumps(details), FOLDERS: json.dumps(folders)}
-    return {"Name": snapshot.volume, "Labels": marks}
+    marks |= {SHARING: msgspec.json.encode(sharing).decode(), snapshot_store.STORED: snapshot.id}
+    return {"Name": snapshot.volume, "Labels": marks, "DriverOpts": snapshot_store.options_for(store, snapshot.id)}
 
 
-def new_snapshot(snapshot: str, revision: Revision, paths: Sequence[str], at: Micros, *, replaced: bool) -> Snapshot:
+def sharing_in(volume: Json) -> Sharing:
+    return msgspec.json.decode((volume.get("Labels") or {}).get(SHARING, "{}"), type=Sharing)
+
+
+def new_snapshot(snapshot: str, revision: Revision, paths: Sequence[str], at: Micros, occasion: Occasion) -> Snapshot:
     return Snapshot(
         id=snapshot,
         at=at,
         version=revision.version,
         definition=revision.definition,
         paths=tuple(paths),
-        replaced=replaced,
+        occasion=occasion,
         volume=volume_name(snapshot),
     )
 
 
+def recorded_folders(volume: Json) -> list[str]:
+    return list(json.loads((volume.get("Labels") or {}).get(FOLDERS, "[]")))
+
+
 def folders_in(volume: Json, container: Container, paths: Sequence[str]) -> list[str]:
     """The paths that a snapshot's volume holds, in their order."""
-    if (recorded := (volume.get("Labels") or {}).get(FOLDERS)) is not None:
-        return list(json.loads(recorded))
-    # 0.4.0 copied the outermost of the host's paths, and took each subpath of a volume for the whole volume.
+    if recorded := recorded_folders(volume):
+        return recorded
+    # A volume without that label has the outermost of the host's paths, and takes a subpath for its whole volume.
     places = {_place_without_subpath(container, path): path for path in paths}
     return [path for place, path in places.items() if not any(within(place, each) for each in places.keys() - {place})]
 
@@ -95,20 +113,60 @@ def _place_without_subpath(container: Container, path: str) -> str:
     return path if mount is None else str(mount.root / PurePosixPath(path).relative_to(mount.destination))
 
 
-def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
-    """The latest first, with only what their labels say."""
-    found = []
+def all_snapshots(engine: Engine) -> dict[str, list[Snapshot]]:
+    """Return the engine's snapshots by selector, the latest first, with only what their labels say."""
+    found: dict[str, list[Snapshot]] = {}
     for volume in engine.get("/volumes", filters=json.dumps({"label": [LABEL]}))["Volumes"] or ():
-        with suppress(KeyError, TypeError, ValueError):  # somebody else has made it
-            if volume["Labels"][LABEL] == spec.selector:
-                details = json.loads(volume["Labels"][DETAILS])
-                found.append(Snapshot(**details | {"paths": tuple(details["paths"])}, volume=volume["Name"]))
-    return sorted(found, key=lambda each: each.at, reverse=True)
+        with suppress(AttributeError, KeyError, ValueError, msgspec.ValidationError):  # somebody else has made it
+            details = json.loads(volume["Labels"][DETAILS])
+            occasion = Occasion.RESTORE if details.get("replaced") else Occasion.DEPLOY  # the first format has no other
+            snapshot = msgspec.convert({"occasion": occasion, "volume": volume["Name"]} | _known(details), Snapshot)
+            found.setdefault(volume["Labels"][LABEL], []).append(snapshot)
+    return {selector: sorted(own, key=lambda each: each.at, reverse=True) for selector, own in found.items()}
 
 
-def holds_unique_writes(endpoint: Endpoint, spec: DockerSpec, snapshot: Snapshot) -> bool:
-    facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
-    return facts.unrestored or (snapshot.replaced and facts.unique_writes)
+def _known(details: Json) -> Json:
+    return {name: value for name, value in details.items() if name in Snapshot.__struct_fields__}
+
+
+def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
+    return all_snapshots(engine).get(spec.selector, [])
+
+
+def is_kept(endpoint: Endpoint, selector: str, snapshot: Snapshot) -> bool:
+    """Whether only a person may remove it, since it may hold writes that exist nowhere else."""
+    return snapshot.replaced or endpoint.state.copy_facts(selector, snapshot.id).unrestored
+
+
+def ordinary(endpoint: Endpoint, selector: str, stored: Sequence[Snapshot]) -> list[Snapshot]:
+    """Return the copies that deploys have made, and that retention may remove."""
+    return [each for each in stored if each.occasion is Occasion.DEPLOY and not is_kept(endpoint, selector, each)]
+
+
+def latest_folder(stored: Iterable[Snapshot]) -> str:
+    """Return the copier's path of the copy whose unchanged files a new one shares, or ""."""
+    return next((f"store/{each.id}" for each in stored if each.occasion is not Occasion.FILES), "")
+
+
+def remove(endpoint: Endpoint, selector: str, snapshot: Snapshot, image: str) -> None:
+    """Remove a copy's volume, its files and its record. Raises EngineError."""
+    for path in removal_paths(endpoint.engine, snapshot):
+        endpoint.engine.write("DELETE", path, None, {}, snapshot_store.REMOVE_S)
+    endpoint.state.forget_copies(selector, [snapshot.id])
+    snapshot_store.remove_files(endpoint.engine, [snapshot.id], image)
+
+
+def expendable(endpoint: Endpoint, stored: Mapping[str, Sequence[Snapshot]], needed: Collection[str]) -> list[str]:
+    """Return the ids of the copies that may go when the disk is short, the oldest first.
+
+    Each workload keeps its latest complete copy.
+    """
+    older: list[Snapshot] = []
+    for selector, own in stored.items():
+        older += [
+            each for each in ordinary(endpoint, selector, own) if endpoint.state.copy_facts(selector, each.id).complete
+        ][1:]
+    return [each.id for each in sorted(older, key=lambda each: each.at) if each.id not in needed]
 
 
 def described(endpoint: Endpoint, spec: DockerSpec) -> list[Snapshot]:
@@ -129,10 +187,17 @@ def _described(endpoint: Endpoint, spec: DockerSpec, snapshot: Snapshot) -> Snap
     facts = endpoint.state.copy_facts(spec.selector, snapshot.id)
     size_kb, complete = facts.size_kb, facts.complete
     if size_kb is None and (copier := _copier_of(endpoint.engine, snapshot)) is not None:
-        size_kb = report_of(endpoint.engine, copier["Id"]).size_kb
+        size_kb = report_of(endpoint.engine, copier["Id"]).copied
         complete = size_kb is not None
-    unique_writes = holds_unique_writes(endpoint, spec, snapshot)
-    return replace(snapshot, size_kb=size_kb, complete=complete, unique_writes=unique_writes)
+    unique_writes = is_kept(endpoint, spec.selector, snapshot)
+    return replace(
+        snapshot,
+        size_kb=size_kb,
+        complete=complete,
+        unique_writes=unique_writes,
+        left_out=facts.left_out,
+        failure=facts.failure,
+    )
 
 
 def _volume_sizes(engine: Engine) -> Mapping[str, int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import cached_property
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -11,15 +11,17 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.data.coverage import job_works_elsewhere, keeps_data_outside
-from fleetwarden.adapters.substrates.docker.data.snapshot_tasks import SnapshotTasks, is_member
+from fleetwarden.adapters.substrates.docker.data.default_paths import snapshot_paths
+from fleetwarden.adapters.substrates.docker.data.places import location, within
+from fleetwarden.adapters.substrates.docker.data.saving import stop_once_saved
+from fleetwarden.adapters.substrates.docker.data.snapshot_tasks import InBackground, SnapshotTasks, is_member
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import snapshots
-from fleetwarden.adapters.substrates.docker.workloads.container import ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
 from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.snapshots import SOURCE, Data, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import SOURCE, Data, Occasion, snapshot_id
 from fleetwarden.domain.rollouts.versions import SNAPSHOT, SNAPSHOT_FAILED
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
@@ -27,8 +29,6 @@ __all__ = ["Snapshots"]
 
 STOP = " stop all"
 RUNS = "stopped_runs"  # in a rollout's evidence: when the run of each container that it has stopped had begun
-
-InBackground = Callable[[str, Callable[[Operation], str | None]], None]
 
 
 class Snapshots:
@@ -42,14 +42,38 @@ class Snapshots:
         self._unreplaced = [each for each in replicas if each.name not in rollout.replaced]
         self._old = [each.container for each in self._unreplaced]
         self._own, self._application = replicas[0].settled, application_of(request)
-        self._block = operation.call.service.rollout.snapshot or SnapshotBlock(paths=())
+        self._block = operation.call.service.rollout.snapshot or SnapshotBlock()
         self._deploys = request.kind == Kind.DEPLOY
         self._source = snapshot_id(self._key, Task.COPY) if self._deploys else str(request.params.get(SNAPSHOT, ""))
-        own = bool(self._block.paths) if self._deploys else bool(self._source)
+        self._wanted = self._wanted_paths(replicas) if self._deploys and not rollout.stopped_at else ()
+        own = bool(self._wanted) if self._deploys else bool(self._source)
         self._has_data = bool(rollout.paths) if rollout.stopped_at else own
         self.applies = (
             own or bool(rollout.stopped_at) or (self._application is not None and bool(self._application.stops_for_s))
         )
+
+    def _wanted_paths(self, replicas: Sequence[Replica]) -> Sequence[str]:
+        """Return the paths that a deploy copies. Members that share a mount leave it to one of them."""
+        service, application = self._operation.call.service, self._application
+        if service.rollout.snapshot is None or self._block.paths:
+            return self._block.paths
+        if self._rollout.replacing or self._rollout.ran_job:  # it has begun without a copy
+            return ()
+        if application is None:
+            return snapshot_paths(service, replicas, self._endpoint.compose.declared(self._own))
+        own = application.member(service.name)
+        if own is None or not application.stops_for_s:
+            return ()
+        earlier = application.members[: application.members.index(own)]
+        taken = [
+            place
+            for member in application.members
+            if member in earlier or member.declares_copies
+            for replica in self._endpoint.last.get(member.workload, ())[:1]
+            for path in member.copies
+            if (place := location(replica.settled, path))
+        ]
+        return [path for path in own.copies if not any(within(location(self._own, path), each) for each in taken)]
 
     @cached_property
     def _paths(self) -> Sequence[str]:
@@ -57,9 +81,10 @@ class Snapshots:
         if self._rollout.stopped_at or not self._has_data:
             return self._rollout.paths
         if self._deploys:
-            return self._block.paths
+            return self._wanted
         stored = snapshots(self._operation.engine, self._operation.spec)
-        return next((each.paths for each in stored if each.id == self._source), ())
+        restorable = (each for each in stored if each.occasion is not Occasion.FILES)
+        return next((each.paths for each in restorable if each.id == self._source), ())
 
     @cached_property
     def _tasks(self) -> SnapshotTasks:
@@ -101,7 +126,7 @@ class Snapshots:
             elif step.verb is Verb.RUN_TASK:
                 self._tasks.run(Task(step.job))
             elif self._has_data:
-                self._tasks.tidy()
+                self._tasks.tidy(in_background)
         except NotCalled:
             raise
         except Refused as error:
@@ -122,7 +147,7 @@ class Snapshots:
         for container in self._old:
             if container.alive:
                 hooks.pre_stop(operation, container)
-                operation.end_run(container, ExitCause.INTERRUPTED)
+                stop_once_saved(operation, container)
             if container.restarts:
                 recreate.set_restart_policy(operation, container, "no")
 

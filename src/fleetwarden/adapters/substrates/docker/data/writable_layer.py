@@ -15,14 +15,17 @@ from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
 
-__all__ = ["database_in_layer", "search_layer"]
+__all__ = ["NOT_OFFERED", "SEARCH_S", "database_in_layer", "search_layer"]
 
 SEARCH_S, TRIES = 600.0, 2
 UNLISTED = "the engine did not list its changed files, so a database outside its volumes may be lost with its container"
-_DISPOSABLE = re.compile(r"^/(dev|etc|run|usr/(lib|share)|var/(log|run))/|/tmp/|/nssdb/|(?i:cache|celerybeat)")
+_DISPOSABLE = re.compile(
+    r"^/(dev|run|usr/(lib|share)|var/(log|run))/|^/etc/(aliases|mail/|pki/|postfix/|sasl)"
+    r"|/tmp/|/nssdb/|(?i:cache|celerybeat)"
+)
 _MODIFIED, _DELETED = 0, 2
 COMPARED_BYTES_MAX = 64 * 2**20
-_NOT_OFFERED = (401, 403, 404, 501)  # as by a proxy
+NOT_OFFERED = (401, 403, 404, 501)  # as by a proxy
 
 
 def database_in_layer(engine: Engine, container: Container, timeout_s: float) -> str:
@@ -30,14 +33,14 @@ def database_in_layer(engine: Engine, container: Container, timeout_s: float) ->
     try:
         changes = engine.changes(container.id, timeout_s)
     except EngineError as error:
-        return "" if error.status in _NOT_OFFERED else UNLISTED
+        return "" if error.status in NOT_OFFERED else UNLISTED
     mounts = {each["Destination"] for each in json.loads(container.inspection)["Mounts"] or ()}
     kinds = {each["Path"]: each["Kind"] for each in changes if each["Kind"] != _DELETED and each["Path"] not in mounts}
     databases = sorted(each for each in kinds if DATABASE_FILE.search(each) and not _DISPOSABLE.search(each))
     written = (each for each in databases if kinds[each] != _MODIFIED or not _is_as_in_image(engine, container, each))
     found = next(written, "")
     remedy = "move it to a volume, or set rollout.reversible: true if it is disposable"
-    return found and f"its database {found[:200]} is in no volume, and is lost with its container ({remedy})"
+    return found and f"its database {found[:200]} is in no volume, so a new container would start without it ({remedy})"
 
 
 def _is_as_in_image(engine: Engine, container: Container, path: str) -> bool:

@@ -15,7 +15,7 @@ from fleetwarden.adapters.substrates.docker.compose.named_images import NamedIma
 from fleetwarden.adapters.substrates.docker.observation.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.observation.lost_networks import disconnection
-from fleetwarden.adapters.substrates.docker.observation.published_ports import PublishedPorts
+from fleetwarden.adapters.substrates.docker.observation.port_probes import PortProbes
 from fleetwarden.adapters.substrates.docker.observation.recovering import is_recovering
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import KeptImages
@@ -59,7 +59,7 @@ class Endpoint:
         self.clock = clock
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
-        self.ports = PublishedPorts(engine, self.state)
+        self.ports = PortProbes(engine, self.state, clock, lambda: self.inventory)
         self.compose = ComposeFiles(environment)
         self.named_images = NamedImages(self.compose)
         self.revision_files = RevisionFiles(state_file, clock)
@@ -71,7 +71,7 @@ class Endpoint:
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
-        self.inventory = Inventory(engine, self.checks.applied_to, self.state.version_of)
+        self.inventory = Inventory(engine, self._with_health, self.state.version_of)
         self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change)
         self.kept_images = KeptImages(engine, self.state, clock, self.events.tag_epoch)
         self.listed: Sequence[Listed] = ()
@@ -83,6 +83,9 @@ class Endpoint:
         self.addressing = Lock()  # held while placeholders occupy addresses
         self.stopping: set[str] = set()  # the ids of the containers that the plane is stopping or restarting
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
+
+    def _with_health(self, container: Container) -> Container:
+        return self.ports.applied_to(self.checks.applied_to(container))
 
     def replicas(
         self, selectors: Collection[str], *, probe_at: Micros | None = None, observing: bool = False

@@ -7,6 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError
+from fleetwarden.adapters.substrates.docker.client.helpers import unframe
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
@@ -16,7 +17,7 @@ from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
-__all__ = ["Capture", "unframe"]
+__all__ = ["Capture"]
 
 
 class _Tail(NamedTuple):
@@ -101,13 +102,3 @@ class Capture:
         kept, cut = redacted_tail(lines, known or env, self._lines_max, self._bytes_max)
         tail = _Tail(kept, truncated or cut, unmasked=unmasked_tail(lines, len(kept)))
         return tail._replace(lines=(instead,), partly_masked=kept) if known is None else tail
-
-
-def unframe(output: bytes) -> bytes:
-    """Without a TTY, each chunk has a header: the stream's number, three zeros and the length."""
-    chunks, offset = [], 0
-    while output[offset + 1 : offset + 4] == b"\0\0\0":
-        start = offset + 8
-        offset = start + int.from_bytes(output[start - 4 : start])
-        chunks.append(output[start:offset])
-    return b"".join(chunks) + output[offset:]

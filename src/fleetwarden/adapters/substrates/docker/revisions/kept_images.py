@@ -49,6 +49,7 @@ class KeptImages:
         name = re.sub(r"[^\w.-]", "-", service.name, flags=re.ASCII)[:100]
         prefix = f"{name}-{digest(selector)[-6:]}"
         images = [definition(each) for each in self._state.needed_images(selector, image_of)]
+        images += self._state.images_of_copies(selector)
         for pairs in self._state.job_images(spec_of(service).project).values():
             images += [definition(image.id) for release, image in pairs.items() if definition(release) in images]
         wanted = {f"{prefix}-{image.removeprefix('sha256:')}": image for image in images if image}

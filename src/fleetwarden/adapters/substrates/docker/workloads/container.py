@@ -15,6 +15,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.podman import is_podman
+from fleetwarden.adapters.substrates.docker.helper.facts import DATABASE_FILE
 from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
@@ -49,7 +50,6 @@ JOB_RUN_MAX: Micros = 3600 * SECOND
 PROBE_OUTPUT_MAX = 160
 WITHHELD = withheld("let the plane read its folders and GET /containers/ID/archive")
 CLONED = ("Id", "Name", "Config", "HostConfig", "Mounts", "NetworkSettings", "ImageManifestDescriptor")
-DATABASE_FILE = re.compile(r"(\.(sqlite3?|db|rdb|aof|mdb|duckdb)|/PG_VERSION|/ibdata1|/WiredTiger)$")
 _NO_DATA = re.compile(r"\.sock(et)?$|^/etc/(localtime|timezone)$|^/(proc|sys|dev/(bus|dri|log|net|shm|snd))(/|$)")
 _UNDECIDED = {"starting": InstanceStatus.STARTING, "unreachable": InstanceStatus.UNKNOWN}
 

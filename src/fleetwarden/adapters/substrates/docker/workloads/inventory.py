@@ -130,6 +130,7 @@ class Inventory:
         self._omitted: dict[str, tuple[_HostConfig, bool]] = {}  # by id; they never change
         self._reusable: dict[object, tuple[float, Sequence[Listed]]] = {}  # by the states that confirm it
         self._last = LastList[Listed]()
+        self.probes: Sequence[Listed] = ()  # the helpers of port probes in the last whole list, which omits them
 
     def confirmed_list(self) -> Sequence[Listed]:
         """The previous list, if the same containers as then are stopped or not healthy. Otherwise a new one.
@@ -174,7 +175,12 @@ class Inventory:
         return [*self._read(filters=_NOT_RUNNING), *self._read(filters=_NOT_HEALTHY)]
 
     def _read(self, **query: object) -> Sequence[Listed]:
-        return _LIST.decode(self._engine.read("/containers/json", all=1, **query))
+        """A port probe joins another container's namespaces for a moment, and must not count as its follower."""
+        entries = _LIST.decode(self._engine.read("/containers/json", all=1, **query))
+        probes = [each for each in entries if labels.PROBED in (each.labels or ())]
+        if not query:
+            self.probes = probes
+        return [each for each in entries if each not in probes] if probes else entries
 
     def list(self) -> Sequence[Listed]:
         """Newest first."""

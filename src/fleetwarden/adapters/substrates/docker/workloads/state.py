@@ -21,6 +21,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defaults
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
+from fleetwarden.domain.fleet import Listening
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import digest_in, same_tag
 
@@ -34,6 +35,13 @@ TAG_TIMES_MAX = 2_000
 VANISHED_MAX = 200
 STOP_SLACK_S = 30
 RACE: Micros = 5 * SECOND
+
+
+class PortWait(NamedTuple):
+    """A new container without a health check counts as starting until it listens."""
+
+    ports: tuple[int, ...]  # on one of these, or on any if there are none
+    limit_s: float
 
 
 class History(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -55,12 +63,13 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     runs: tuple[Micros, ...] = ()  # the lengths of the last ones that have ended, the latest first
     starts: tuple[Micros, ...] = ()  # of those runs, and of the one before them
     exit_code: int = 0  # of the latest of them; the engine clears it with the next start
-    longest_run: Micros = 0  # of all that have ended
     crashes: int = 0  # since its last requested stop, without the runs that were recycled
     auto_removed_run: Micros = -1  # the start time of a run at whose end the engine removes it
     auto_removed_as: tuple[str, str] = ("", "")  # its selector and name, for then
     missing_source: tuple[Micros, str] = (-1, "")  # the start time of a run, and a bind source that vanished in it
     held_deploy: tuple[str, Micros, str, str] = ("", -1, "", "")  # its key, the run, a bind source, and the reason
+    listened: bool = False  # a probe has seen it listen on a port, so it may have served
+    port_wait: PortWait | None = None
     committed: bool = False  # it has taken the place of an old container, even if that could not be removed
     replaced_image: str = ""  # the id of the one that its rollback has left
 
@@ -117,9 +126,10 @@ class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
     complete: bool = True
     size_kb: int | None = None
-    unrestored: bool = False  # a restore from it has begun and not succeeded, so the live data may lack its content
-    unique_writes: bool = True  # if a restore has set it aside, it may hold writes that exist nowhere else
-    basic_tools: bool = False  # its copier did not keep extended attributes
+    unrestored: bool = False  # the service may lack its content, as after a restore from it that has not succeeded
+    left_out: Mapping[str, str] = {}  # see `Snapshot`, also for the next
+    failure: str = ""
+    image: str = ""  # the short id of the image that wrote the data, if a restore has set that aside
     places: Mapping[str, str] = {}  # see `Places`
     locked: tuple[str, ...] = ()  # the ids of the containers that its restore has locked
 
@@ -138,7 +148,6 @@ class _Served(msgspec.Struct, frozen=True):
     settings: Mapping[str, str]  # their digests
     steady: bool = False  # without a health check, even a broken revision seems to serve for a moment
     recycles: bool = False
-    listens: bool = False  # a container of it has answered on a published port
 
 
 class SwarmNames(msgspec.Struct, frozen=True):
@@ -164,7 +173,7 @@ class _Content(msgspec.Struct):
     folders: dict[str, dict[str, KnownFolder]] = {}  # by selector and mount point
     job_images: dict[str, dict[str, dict[str, Image]]] = {}  # by Compose project
     copies: dict[str, dict[str, CopyFacts]] = {}  # by selector and the id of a snapshot
-    unproven_runs: dict[str, Micros] = {}  # by selector: the end of the last reverted container that may have served
+    listening: dict[str, list[Listening]] = {}  # by selector, the latest first
 
 
 _EMPTY = History()
@@ -220,7 +229,6 @@ class EndpointState:
                 container_id,
                 died_at=at,
                 runs=runs[:RUNS_JUDGED],
-                longest_run=max((history.longest_run, *runs)),
                 starts=starts,
                 exit_code=exit_code,
                 crashes=crashes,
@@ -272,6 +280,10 @@ class EndpointState:
     def copy_facts(self, selector: str, snapshot: str) -> CopyFacts:
         return self._content.copies.get(selector, {}).get(snapshot, CopyFacts())
 
+    def has_copies(self, selector: str) -> bool:
+        """Whether the plane has ever taken a snapshot of this workload."""
+        return selector in self._content.copies
+
     def record_copy(self, selector: str, snapshot: str, **fields: Any) -> None:
         with self._lock:
             known = self._content.copies.setdefault(selector, {})
@@ -279,21 +291,15 @@ class EndpointState:
             self._dirty = True
             self.save()
 
-    def forget_copies(self, selector: str, *, but: Collection[str]) -> None:
+    def forget_copies(self, selector: str, snapshots: Collection[str]) -> None:
         with self._lock:
             known = self._content.copies.get(selector, {})
-            self._content.copies[selector] = {name: facts for name, facts in known.items() if name in but}
+            self._content.copies[selector] = {name: facts for name, facts in known.items() if name not in snapshots}
             self._dirty = True
 
-    def unproven_run(self, selector: str) -> Micros:
-        """When the plane last reverted a new container that had run long enough to take writes, or 0."""
-        return self._content.unproven_runs.get(selector, 0)
-
-    def record_unproven_run(self, selector: str, now: Micros) -> None:
-        with self._lock:
-            self._content.unproven_runs[selector] = now
-            self._dirty = True
-            self.save()
+    def images_of_copies(self, selector: str) -> list[str]:
+        """The short ids of the images that can read the workload's set-aside copies."""
+        return [facts.image for facts in list(self._content.copies.get(selector, {}).values()) if facts.image]
 
     def container_ids(self) -> set[str]:
         with self._lock:
@@ -358,12 +364,15 @@ class EndpointState:
     def recycling(self, selector: str) -> tuple[Revision, ...]:
         return tuple(each.revision for each in self._content.revisions.get(selector, ()) if each.recycles)
 
-    def record_listening(self, selector: str, revision: Revision) -> None:
-        self._mark(selector, revision, "listens")
+    def record_listening(self, selector: str, found: Listening) -> None:
+        with self._lock:
+            others = [each for each in self.listened(selector) if each.revision != found.revision]
+            self._content.listening[selector], self._dirty = [found, *others[: REVISIONS_MAX - 1]], True
+            self.save()
 
-    def listened(self, selector: str) -> tuple[Revision, ...]:
-        """Return the revisions that have answered on a published port."""
-        return tuple(each.revision for each in self._content.revisions.get(selector, ()) if each.listens)
+    def listened(self, selector: str) -> Sequence[Listening]:
+        """Return how the revisions have answered the port probe, the latest first."""
+        return self._content.listening.get(selector, ())
 
     def _mark(self, selector: str, revision: Revision, flag: str) -> None:
         with self._lock:
@@ -441,12 +450,16 @@ class EndpointState:
             self._content.defaults, self._dirty = {**kept, image_id: defaults}, True
 
     def latest_images(self) -> set[str]:
-        """The short ids of the last two images that have served each workload: its own and its rollback target."""
+        """The short ids of the last two images that have served each workload: its own and its rollback target.
+
+        Those that can read a set-aside copy are added.
+        """
         with self._lock:
             served = (
                 [image_in(each.revision.definition) for each in known] for known in self._content.revisions.values()
             )
-            return {image for images in served for image in list(dict.fromkeys(images))[:2]}
+            readers = {image for selector in self._content.copies for image in self.images_of_copies(selector)}
+            return readers.union(*(list(dict.fromkeys(images))[:2] for images in served))
 
     def pulled(self) -> dict[str, str]:
         with self._lock:

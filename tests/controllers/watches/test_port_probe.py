@@ -1,15 +1,16 @@
-"""A release without a health check has to answer on a published port, if its predecessor did."""
+"""A release without a health check has to listen and answer as its predecessor did."""
 
 import pytest
 from msgspec.structs import replace
 
 from fleetwarden.app.fleet.timeline import timeline
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.fleet import Listening
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.ports.pages import Page
 from tests.controllers.watches.test_surroundings import WATCH, release
 
-OPEN, CLOSED, NO_ROUTE = {"open_port": 3000}, {"closed_ports": (3000,)}, {}
+OPEN, CLOSED, UNPROBED = {3000: 200}, {}, None
 
 
 class Ports:
@@ -23,9 +24,14 @@ class Ports:
 
     def _with_ports(self, name, at):
         seen = self._observed(name, at)
-        instances = tuple(replace(each, unchecked=True, **self.of[each.version]) for each in seen.instances)
+        instances = tuple(replace(each, unchecked=True, ports=self.of[each.version]) for each in seen.instances)
         self._listened |= dict.fromkeys(each for each in seen.revisions if self.of[each.version] is OPEN)
-        return replace(seen, instances=instances, listened=tuple(self._listened), has_volume=self.has_volume)
+        return replace(
+            seen,
+            instances=instances,
+            listened=tuple(Listening(revision=each, ports=OPEN, published=(3000,)) for each in self._listened),
+            has_volume=self.has_volume,
+        )
 
 
 @pytest.fixture
@@ -41,7 +47,7 @@ def phase(site):
     ("old", "new", "words"),
     [
         (OPEN, OPEN, "answered on port 3000"),
-        (OPEN, NO_ROUTE, "kept running for 60 s"),
+        (OPEN, UNPROBED, "kept running for 60 s"),
         (CLOSED, CLOSED, "kept running for 60 s"),
     ],
 )
@@ -53,23 +59,24 @@ def test_a_verdict_without_a_health_check_says_only_what_was_seen(site, ports, o
     assert site.store.read(lambda tx: timeline(tx, "web"))[0].milestones[-1].label == words
 
 
-def test_a_release_that_never_listens_is_rolled_back_without_a_repair(site, ports):
-    ports.of["2"] = CLOSED
+@pytest.mark.parametrize(("new", "words"), [(CLOSED, "does not listen on port 3000"), ({3000: 500}, "with HTTP 500")])
+def test_a_release_that_does_not_serve_is_rolled_back_without_a_repair(site, ports, new, words):
+    ports.of["2"] = new
     watch = release(site)
-    assert (watch.status, "never answered on port 3000" in watch.reason) == ("failed", True)
+    assert (watch.status, words in watch.reason) == ("failed", True)
     assert watch.ended_at >= watch.deadline
     site.until(lambda: site.substrate.serving("web") == ["1"], step=5)
     assert (site.quarantined(), site.records(Kind.RESTART)) == (["2"], [])
 
 
-def test_one_answer_within_the_watch_is_enough(site, ports):
+def test_a_server_that_dies_within_the_watch_fails_it(site, ports):
     ports.of["2"] = CLOSED
     site.declare("web", version="2")
     site.until(lambda: (watch := site.store.read(lambda tx: tx.watches.running("web"))) and watch.made >= 2)
     ports.of["2"] = OPEN
     site.run(15)
     ports.of["2"] = CLOSED
-    assert release(site).reason == "answered on port 3000"
+    assert release(site).status == "failed"
 
 
 @pytest.fixture
@@ -82,7 +89,7 @@ def migrating(site, ports):
 
 @pytest.mark.usefixtures("migrating")
 def test_a_release_with_data_is_left_running_and_is_kept_once_its_port_opens(site, ports):
-    for state in (CLOSED, NO_ROUTE):
+    for state in (CLOSED, UNPROBED):
         ports.of["2"] = state
         site.run(150, step=10)
         assert (phase(site), site.records(Kind.ROLLBACK), site.records(Kind.RESTART)) == (Phase.FAILED, [], [])

@@ -1,0 +1,218 @@
+"""Probe the ports of containers without a health check, with a helper that joins their namespaces.
+
+A probe runs before an update, until the new container listens, and at the end of its watch. An idle plane runs one only
+to learn a revision that publishes ports, and to see whether a release that did not answer has recovered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from threading import Lock, Thread
+
+import structlog
+from msgspec.structs import replace
+
+from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
+from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState, PortWait
+from fleetwarden.domain.fleet import Listening, Mode, ObservedService, Service
+from fleetwarden.domain.identifiers import seconds
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollouts.serving import regression
+from fleetwarden.ports.system import Clock
+
+__all__ = ["PortProbes", "is_probed"]
+
+log = structlog.get_logger(__name__)
+FRESH_S = 15.0  # how long an answer is reused
+CONFIRM_S = 10.0  # how long a closed port or a server error has to last
+LISTEN_S, SLACK_S = 600.0, 120.0
+START_S, START_S_MIN = 300.0, 10.0  # the time to open a port, which is the length of the watch
+LEAD_S = 45.0  # how long before the end of its watch a new revision is probed unasked
+RECHECKED_FOR_S = 86_400.0
+
+
+class _Answer(Record):
+    """The last probe of one container. `ports` is None if the probe could not run."""
+
+    run: str
+    at_s: float
+    ports: Mapping[int, int] | None
+
+
+def is_probed(service: Service) -> bool:
+    return service.mode is Mode.LIVE and (service.watch is None or service.watch.port)
+
+
+def _window_s(service: Service) -> float:
+    return (service.watch and service.watch.window_s) or START_S
+
+
+class PortProbes:
+    """The probes on one engine. Each runs on a thread of its own, and at most one for a container."""
+
+    def __init__(self, engine: Engine, state: EndpointState, clock: Clock, inventory: Callable[[], Inventory]) -> None:
+        self._engine, self._state, self._clock, self._inventory = engine, state, clock, inventory
+        self._lock = Lock()
+        self._running: dict[str, Future[None]] = {}  # by container id, like the next
+        self._answers: dict[str, _Answer] = {}
+
+    # Before an update, and at the end of its watch
+
+    def ask(self, service: Service, container: Container, *, confirm_s: float = CONFIRM_S) -> bool:
+        """Probe a container unless that was just done, and return whether its answer is still to come."""
+        if not (self._engine.acting and is_probed(service)) or container.state != "running" or container.health:
+            return False
+        last = self._last(container)
+        if last is not None and self._clock.monotonic() - last.at_s < FRESH_S:
+            return False
+        selector = spec_of(service).selector
+        self._begin(container, lambda: self._ask(selector, container, confirm_s))
+        return container.id in self._running
+
+    def _ask(self, selector: str, container: Container, confirm_s: float) -> None:
+        known = self._state.listened(selector)
+        own = next((each for each in known if each.revision == container.revision), None)
+        spoke_http = {port for each in known for port, status in each.ports.items() if status}
+        silent = [port for each in known for port in each.ports if port not in spoke_http]
+        awaited = [port for port in container.published if any(port in each.ports for each in known)]
+        facts = self._probe(container, "ask", wait_s=confirm_s, awaited=awaited, silent=silent)
+        ports = {int(port): status for port, status in facts["ports"].items()} if "ports" in facts else None
+        self._answers[container.id] = _Answer(run=container.identity, at_s=self._clock.monotonic(), ports=ports)
+        if ports is not None and (own is None or not regression(own, ports)):  # a revision keeps its best answer
+            found = Listening(revision=container.revision, ports=ports, published=container.published)
+            self._state.record_listening(selector, found)
+
+    def _last(self, container: Container) -> _Answer | None:
+        answer = self._answers.get(container.id)
+        return answer if answer is not None and answer.run == container.identity else None
+
+    # The start of a new container
+
+    def expect(self, service: Service, old: Container, new: Container) -> None:
+        """Have a new container count as starting until it listens, if the old one did."""
+        answer = self._answers.get(old.id)
+        if answer is not None and answer.ports and is_probed(service):
+            before = Listening(revision=old.revision, ports=answer.ports, published=old.published)
+            limit_s = max(START_S_MIN, _window_s(service))
+            self._state.update(new.id, port_wait=PortWait(before.awaited, limit_s))
+
+    def applied_to(self, container: Container) -> Container:
+        """The container with the health `starting`, while it has yet to listen."""
+        wait = self._state.history(container.id).port_wait
+        if wait is None or container.health or not container.alive:
+            return container
+        return replace(container, health="starting", probe_output="it does not listen yet", startup_s=wait.limit_s)
+
+    def has_listened(self, service: Service, container: Container) -> bool:
+        """Watch a new container until it listens, and return whether it has done so in any run."""
+        history = self._state.history(container.id)
+        is_due = history.port_wait is not None or not (history.listened or container.id in self._answers)
+        if container.state == "running" and is_due and is_probed(service):
+            self._begin(container, lambda: self._listen(container))
+        elif container.state != "running" and (ending := self._running.get(container.id)) is not None:
+            wait([ending], READ_TIMEOUT_S / 2)  # its helper has ended with it
+        return self._state.history(container.id).listened
+
+    def _listen(self, container: Container) -> None:
+        port_wait = self._state.history(container.id).port_wait
+        awaited = () if port_wait is None else port_wait.ports
+        facts = self._probe(container, "listen", wait_s=LISTEN_S, awaited=awaited)
+        if facts.get("listened"):
+            self._state.update(container.id, listened=True)
+        if "ports" in facts:
+            ports = set(map(int, facts["ports"]))
+            if ports.intersection(awaited) if awaited else ports:
+                self._state.update(container.id, port_wait=None)
+        elif self._still_runs(container):  # so the probe itself has failed, and there is no evidence
+            self._state.update(container.id, port_wait=None)
+            self._answers[container.id] = _Answer(run="", at_s=0.0, ports=None)
+
+    def _still_runs(self, container: Container) -> bool:
+        try:
+            fresh = self._inventory().inspect(container.id)
+        except EngineError:
+            return False
+        return fresh is not None and fresh.state == "running" and fresh.identity == container.identity
+
+    # Observations
+
+    def keep_up(self, services: Sequence[Service], found: Mapping[str, Sequence[Replica]], ids: Iterable[str]) -> None:
+        """Begin the probes that are due, and remove the helpers of a killed plane. `found` is by selector."""
+        if not self._engine.acting:
+            return
+        for gone in self._answers.keys() - set(ids) if self._answers else ():
+            self._answers.pop(gone, None)
+        for helper in self._inventory().probes:
+            if helper.state == "exited" and (helper.labels or {}).get(labels.PROBED) not in self._running:
+                with suppress(EngineError):
+                    self._engine.write("DELETE", f"/containers/{helper.id}", None, {"v": 1}, READ_TIMEOUT_S)
+        for service in filter(is_probed, services):
+            for container in (each.container for each in found[spec_of(service).selector]):
+                if container.health == "starting" and self._state.history(container.id).port_wait is not None:
+                    self.has_listened(service, container)
+                elif not (container.health or self._running) and self._is_due(service, container):
+                    self.ask(service, container)
+
+    def _is_due(self, service: Service, container: Container) -> bool:
+        """Whether its revision has yet to be probed, or answers worse than another revision did."""
+        known, last = self._state.listened(spec_of(service).selector), self._last(container)
+        if not (known or container.published):
+            return False
+        own = next((each for each in known if each.revision == container.revision), None)
+        age_s = seconds(self._clock.now() - container.started_at)
+        if own is None and known:  # a watch on another host's plane cannot ask for the probe
+            window_s = _window_s(service)
+            return last is None and window_s > 2 * LEAD_S and age_s > window_s - LEAD_S
+        if own is None:
+            return last is None
+        ports = own.ports if last is None or last.ports is None else last.ports
+        if not any(regression(each, ports) for each in known[:2]):
+            return False
+        return age_s < RECHECKED_FOR_S and (last is None or self._clock.monotonic() - last.at_s > age_s / 10)
+
+    def applied(self, service: Service, observed: ObservedService, replicas: Sequence[Replica]) -> ObservedService:
+        """Return the observation with the answers of the probes."""
+        if not (is_probed(service) and (listened := self._state.listened(spec_of(service).selector))):
+            return observed
+        ports = {each.name: last.ports for each in replicas if (last := self._last(each.container)) is not None}
+        instances = tuple(replace(each, ports=ports.get(each.id)) for each in observed.instances)
+        return replace(observed, instances=instances, listened=tuple(listened))
+
+    # Running a helper
+
+    def _begin(self, container: Container, work: Callable[[], None]) -> None:
+        def run() -> None:
+            try:
+                work()
+            finally:
+                self._running.pop(container.id).set_result(None)
+
+        with self._lock:
+            if container.id in self._running:
+                return
+            self._running[container.id] = Future()
+        Thread(target=run, name="docker-probe", daemon=True).start()
+
+    def _probe(self, container: Container, task: str, *, wait_s: float, **job: object) -> Json:
+        """Return what the helper has reported, which has no `ports` if it has failed."""
+        try:
+            facts, failure = self._run_helper(container, task, {"wait_s": wait_s, **job}, wait_s + SLACK_S)
+        except EngineError as error:
+            facts, failure = {}, str(error)
+        if failure:
+            log.info("the port probe has no result", container=container.name, cause=failure)
+        return facts
+
+    def _run_helper(self, container: Container, task: str, job: Json, timeout_s: float) -> tuple[Json, str]:
+        body = helpers.joining(self._engine, container.id, task, job | {"shared_network": container.shares_ports})
+        if container.shares_ports and body["HostConfig"]["PidMode"] != f"container:{container.id}":
+            return {}, "it shares both its network and its processes, so its own sockets are unknown"
+        return helpers.run(self._engine, f"fleetwarden-probe-{container.id[:12]}", body, timeout_s)

@@ -1,0 +1,87 @@
+"""Judge a release without a health check by its predecessor: it has to listen and answer as that one did. Pure.
+
+This decides only the verdict of a watch. A replica that does not answer stays up, so nothing repairs it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fleetwarden.domain.fleet import Listening, ObservedInstance, ObservedService
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
+from fleetwarden.domain.sentences import listed
+
+__all__ = ["answers_again", "awaits_port", "open_port", "regression", "regression_of", "replicas_of"]
+
+SERVER_ERROR = 500
+
+
+def regression(before: Listening, ports: Mapping[int, int]) -> str:
+    """Say how these ports serve worse than an earlier revision's did, or return "".
+
+    A published port has to stay the same, and any other may move.
+    """
+    worked = [port for port, status in before.ports.items() if 0 < status < SERVER_ERROR]
+    if closed := [port for port in worked if port in before.published and port not in ports]:
+        return f"does not listen on port {closed[0]}"
+    if before.awaited and ports.keys().isdisjoint(before.awaited):
+        numbers = [str(each) for each in before.awaited]
+        return f"does not listen on {'any of the ports' if numbers[1:] else 'port'} {listed(numbers)}"
+    if before.ports and not ports:
+        return "does not listen on any port"
+    kept = [port for port in worked if port in ports]
+    has_moved = bool(worked) and not kept and not any(0 < status < SERVER_ERROR for status in ports.values())
+    for port in ports if has_moved else kept:
+        if ports[port] >= SERVER_ERROR:
+            return f"answers with HTTP {ports[port]} on port {port}"
+    if has_moved and ports.keys() <= before.ports.keys():  # only its other servers are left, such as one for SSH
+        return f"does not listen on port {worked[0]}"
+    return ""
+
+
+def replicas_of(observed: ObservedService, version: str) -> list[ObservedInstance]:
+    """Return the replicas that run this version, or all replicas if the version is unknown."""
+    return [each for each in observed.instances if version in ("", each.version)]
+
+
+def open_port(observed: ObservedService, version: str) -> int | None:
+    """Return a port on which a replica of this version was last seen to listen, if possible one that speaks HTTP."""
+    ports = {port: status for each in replicas_of(observed, version) for port, status in (each.ports or {}).items()}
+    return min(ports, key=lambda port: (not ports[port], port), default=None)
+
+
+def regression_of(history: History, release: Release, observed: ObservedService) -> str:
+    """Say how the release serves worse than is expected of it, or return "".
+
+    The standard is the last revision that worked before the release, and the release's own revision in earlier runs.
+    A replica that could not be probed is no evidence.
+    """
+    if release.accepted:
+        return ""
+    predecessor = next(filter(_has_worked, history.before(release)), release)
+    revisions = (predecessor.revision, release.revision)
+    standards = [each for each in observed.listened if any(map(each.revision.matches, revisions))]
+    if release.is_rollback:  # an earlier revision may have had other ports than its successor
+        standards = [each for each in standards if each.revision.matches(release.revision)]
+    probed = [each.ports for each in replicas_of(observed, release.revision.version) if each.ports is not None]
+    return next(filter(None, (regression(before, ports) for before in standards for ports in probed)), "")
+
+
+def awaits_port(history: History, release: Release, observed: ObservedService) -> bool:
+    """Whether a failed release cannot be kept yet, because it has not been seen to answer."""
+    is_unseen = open_port(observed, release.revision.version) is None
+    if release.cause is FailureCause.PORT and not release.accepted and is_unseen:
+        return True
+    return bool(regression_of(history, release, observed))
+
+
+def answers_again(observed: ObservedService) -> bool:
+    """Whether a replica answers as well as the last two revisions that were probed, one of which is its own."""
+    probed = [each.ports for each in observed.instances if each.ports]
+    return any(not any(regression(before, ports) for before in observed.listened[:2]) for ports in probed)
+
+
+def _has_worked(release: Release) -> bool:
+    """Whether the release sets the standard for the next one. A release that was replaced in its watch does not."""
+    return release.accepted or (release.is_good and release.phase is not Phase.SUPERSEDED)

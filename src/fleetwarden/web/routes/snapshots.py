@@ -1,0 +1,82 @@
+"""Routes for the stored copies of a service's data."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Depends, Query, Request
+from fastapi.responses import StreamingResponse
+from starlette.responses import Response
+
+from fleetwarden.app.responses import snapshots
+from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.fields import TEXT_PATTERN, Name
+from fleetwarden.web.api.queries import known_query, no_query
+from fleetwarden.web.api.responses import answer
+
+__all__ = ["router"]
+
+router = APIRouter(tags=["fleet"])
+TAR = "application/x-tar"
+_Path = Annotated[str, Query(max_length=4096, pattern=TEXT_PATTERN, description="A path as the service sees it.")]
+
+
+@router.get("/services/{name}/snapshots", response_model=snapshots.Snapshots, dependencies=[Depends(no_query)])
+def list_snapshots(caller: AnyCaller, plane: Plane, name: Name) -> Response:
+    """The copies of its data, the latest first. To restore one, propose a rollback with the parameter `snapshot`.
+
+    409: `not_served`. Role: viewer.
+    """
+    return answer(plane.components.snapshots.list(caller, name))
+
+
+@router.delete("/services/{name}/snapshots/{id}", response_model=snapshots.Snapshots, dependencies=[Depends(no_query)])
+def remove_snapshot(caller: AnyCaller, plane: Plane, name: Name, id: Name) -> Response:  # noqa: A002 - path parameter
+    """Delete a copy, and list the others. 409: `not_served`, `target_busy`.
+
+    Role: operator.
+    """
+    return answer(plane.components.snapshots.remove(caller, name, id))
+
+
+@router.post("/services/{name}/snapshots", response_model=snapshots.TakenSnapshot, dependencies=[Depends(no_query)])
+def take_snapshot(caller: AnyCaller, plane: Plane, name: Name) -> Response:
+    """Begin a copy, without stopping the service. The list shows when it is `complete`, or its `failure`.
+
+    409: `not_served`, `target_busy`. Role: operator.
+    """
+    return answer(plane.components.snapshots.take(caller, name))
+
+
+@router.get("/services/{name}/snapshots/{id}/files", response_model=snapshots.SnapshotFiles)
+def list_snapshot_files(
+    request: Request,
+    caller: AnyCaller,
+    plane: Plane,
+    name: Name,
+    id: Name,  # noqa: A002 - path parameter
+    path: _Path = "/",
+) -> Response:
+    """List a folder of a copy. The journal records this. 409: `not_served`.
+
+    Role: admin.
+    """
+    known_query(request, ("path",))
+    return answer(plane.components.snapshots.files(caller, name, id, path))
+
+
+@router.get("/services/{name}/snapshots/{id}/archive", response_class=Response, responses={200: {"content": {TAR: {}}}})
+def export_snapshot(
+    request: Request,
+    caller: AnyCaller,
+    plane: Plane,
+    name: Name,
+    id: Name,  # noqa: A002 - path parameter
+    path: _Path = "/",
+) -> Response:
+    """A file or folder of a copy, or all of it, as a tar stream. The journal records this. 409: `not_served`.
+
+    Role: admin.
+    """
+    known_query(request, ("path",))
+    return StreamingResponse(plane.components.snapshots.export(caller, name, id, path), media_type=TAR)

@@ -1,0 +1,153 @@
+"""A service that declares nothing but `follow` loses nothing to an update."""
+
+import io
+import json
+import subprocess
+import tarfile
+
+import pytest
+
+from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_applications import SELF_APPROVAL
+from tests.acceptance.containers.test_snapshots import CONVERTS, FILES, notes  # noqa: F401 (a fixture)
+from tests.acceptance.containers.test_updates import await_states, registry  # noqa: F401 (a fixture)
+from tests.docker_rig import IMAGE, not_on_podman
+from tests.live.recovery.waiting import wait_for
+from tests.registries import SERVES
+
+# ruff: noqa: F811 - the fixtures above
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+
+
+def approval_of(world):
+    [approval] = wait_for(lambda: world.ask("/approvals")["items"], lambda: world.run("status").out)
+    return approval["id"]
+
+
+@not_on_podman("prunes every unused volume")
+def test_a_failed_migration_is_undone_and_its_copies_outlast_a_prune(world, rig, notes):
+    before = notes.up(None, worker=True)
+    notes.push(f"{CONVERTS}; exit 3")
+    assert notes.ended("deploy", 2) == ["failed"] * 2
+    assert (notes.on_data(FILES), world.ask("/approvals")["items"]) == (before, [])
+    assert world.json("snapshots", "list", "shop-worker")["items"] == []  # one member copies what both mount
+    rig.docker("system", "prune", "--force", "--volumes")
+    rig.docker("volume", "prune", "--force", *["--all"] * ("--all" in rig.docker("volume", "prune", "--help")))
+    aside, first = notes.copies()
+    assert [notes.on_data("cat /data/1/db/rows", each["volume"]).split() for each in (aside, first)] == [
+        ["new"],
+        ["1", "2", "3"],
+    ]
+    assert world.run("snapshots", "remove", "shop-web", aside["id"]).code == 0
+    assert notes.on_data("ls /data", "fleetwarden-snapshots") == first["id"]
+
+
+def test_a_release_that_has_listened_keeps_its_writes_until_a_person_decides(world, notes):
+    before = notes.up(None, health={"start_period": "60s"})
+    serves_briefly = "test -e /data/row || { httpd -p 9090; echo acknowledged >/data/row; sleep 5; }; exit 3"
+    notes.push(serves_briefly)
+    approval = approval_of(world)
+    assert notes.read("cat /data/row") == "acknowledged"
+    assert world.run("approvals", "grant", approval).code == 0
+    assert (notes.ended("rollback"), notes.on_data(FILES)) == (["succeeded"], before)
+    assert notes.on_data("cat /data/1/row", notes.copies()[0]["volume"]) == "acknowledged"
+
+
+def test_a_release_that_has_served_and_changed_nothing_goes_back_unasked(world, rig, notes):
+    before = notes.up(None)
+    notes.push(f"test ! -e /tmp/fault || exit 3; {SERVES}")
+    assert notes.ended("deploy") == ["succeeded"]
+    rig.docker("exec", "shop-web-1", "touch", "/tmp/fault")
+    rig.crash("shop-web-1")
+    assert (notes.ended("rollback"), notes.running()) == (["succeeded"], {"shop-web-1": "1"})
+    assert (notes.on_data(FILES), world.ask("/approvals")["items"], len(notes.copies())) == (before, [], 1)
+
+
+def test_a_neighbour_holds_no_update_and_loses_no_write(world, rig, notes, tmp_path):
+    for folder in ("stacks/other", "shared", "logs"):
+        (tmp_path / folder).mkdir(parents=True)
+    files = ("stacks/own", "stacks/other/rows", "shared/page", "shared/own.db", "logs/log")
+    for name in files:
+        (tmp_path / name).write_text("old")
+    notes.up(None, mounts=[f"{tmp_path}/{each}:/{each}" for each in ("stacks", "shared", "logs")])
+    mounts = f"--volume={tmp_path}/stacks/other:/a", f"--volume={tmp_path}/shared:/b"
+    rig.docker("run", "--detach", "--name=other", "--network=none", *mounts, IMAGE)
+    started = rig.started("other")
+    notes.push(f"cd /; printf new | tee {' '.join(files)}; exit 3")
+    assert (notes.ended("deploy"), rig.started("other")) == (["failed"], started)
+    assert [name for name in files if (tmp_path / name).read_text() == "old"] == ["stacks/own", "shared/own.db"]
+    listing = world.run("snapshots", "list", "shop-web").out
+    assert ("/shared" in listing, "/stacks/other" in listing) == (True, True), listing
+    assert "had no copy" in str(world.ask("/actions"))
+
+
+def test_a_damaged_copy_is_refused_before_anything_stops(world, rig, notes):
+    notes.up(None)
+    notes.push(SERVES)
+    assert notes.ended("deploy") == ["succeeded"]
+    [copy], started = notes.copies(), rig.started("shop-web-1")
+    notes.on_data("rm /data/1/db/rows", copy["volume"])
+    ran = world.run("snapshots", "restore", "shop-web", copy["id"], "--wait")
+    assert (ran.code, "the snapshot is damaged" in " ".join((ran.out + ran.err).split())) == (1, True), ran
+    assert (rig.started("shop-web-1"), notes.read("cat /data/db/rows").split()) == (started, ["1", "2", "3"])
+    eventually(lambda: notes.copies() == [copy])
+
+
+def exported(world, snapshot, *path):
+    command = ["fleetwarden", "snapshots", "export", "shop-web", snapshot, *path]
+    archive = subprocess.run(command, cwd=world.folder, env=world.env, capture_output=True, check=True).stdout
+    with tarfile.open(fileobj=io.BytesIO(archive)) as members:
+        return {each.name: members.extractfile(each).read().decode() for each in members if each.isfile()}
+
+
+def test_a_person_takes_lists_and_exports_a_copy(world, rig, notes):
+    notes.up(None)
+    started = rig.started("shop-web-1")
+    copy = world.json("snapshots", "take", "shop-web")
+    assert (copy["complete"], copy["occasion"], rig.started("shop-web-1")) == (True, "request", started)
+    notes.on_data("echo later >/data/db/rows")
+    listed = world.json("snapshots", "files", "shop-web", copy["id"], "/data")["items"]
+    assert {each["path"]: each["kind"] for each in listed} == {"/data/.link": "link", "/data/db": "folder"}
+    assert exported(world, copy["id"]) == exported(world, copy["id"], "/data/db/rows") == {"data/db/rows": "1\n2\n3\n"}
+    for path in ("/data/missing", "/data/.link/x", "/data/../etc"):
+        assert "has no /" in world.run("snapshots", "export", "shop-web", copy["id"], path).err
+    assert f"export /data/db/rows of the snapshot {copy['id']}" in str(world.ask("/journal?kind=snapshot"))
+
+
+def test_files_outside_the_volumes_are_saved_and_named(world, rig, notes):
+    notes.up(None)
+    script = "mkdir -p /app/uploads /app/cache; echo rows >/app/uploads/list.json; echo x >/app/cache/page"
+    rig.docker("exec", "shop-web-1", "sh", "-c", script)
+    notes.push(SERVES)
+    assert notes.ended("deploy") == ["succeeded"]
+    [saved] = [each for each in notes.copies() if each["occasion"] == "files"]
+    assert (saved["unique_writes"], exported(world, saved["id"])) == (True, {"app/uploads/list.json": "rows\n"})
+    assert "the new container lacks /app/uploads/list.json" in str(world.ask("/actions"))
+
+
+@pytest.mark.parametrize("worker", [False, True])
+def test_an_incident_after_the_watch_offers_the_way_back_with_the_data(world, rig, notes, worker):
+    before = notes.up(None, worker=worker)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    notes.push(f"test ! -e /data/fault || exit 3; {CONVERTS}; {SERVES}")
+    wait_for(lambda: len(world.ask("/watches?state=success")["items"]) == 1 + worker, lambda: world.run("status").out)
+    notes.on_data("touch /data/fault")
+    rig.crash("shop-web-1")
+    command = "fleetwarden rollback shop-web --with-data"
+    wait_for(lambda: command in str(world.ask("/incidents")), lambda: str(world.ask("/incidents")))
+    eventually(lambda: "approval" in world.run(*command.split()[1:], "--reason", "it fails").out)
+    assert world.run("approvals", "grant", approval_of(world)).code == 0
+    assert notes.ended("rollback", 1 + worker) == ["succeeded"] * (1 + worker)
+    assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
+
+
+@pytest.mark.deep
+def test_a_server_is_not_killed_while_it_saves(rig, notes):
+    saves = "for row in $(seq 75); do echo $row >>/data/saved; sync; sleep 1; done; exit 0"
+    notes.up(
+        None,
+        command=f"echo 1 >/tmp/index.html; httpd -p 8080 -h /tmp; trap '{saves}' TERM; sleep 999 & wait",
+        grace=None,
+    )
+    notes.push(SERVES)
+    assert (notes.ended("deploy"), notes.read("tail -n 1 /data/saved")) == (["succeeded"], "75")

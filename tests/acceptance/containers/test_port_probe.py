@@ -1,0 +1,81 @@
+"""The port probe on a real engine, for a service without a health check or a published port."""
+
+import json
+
+import pytest
+
+from tests.acceptance.containers.test_revisions import finished
+from tests.docker_rig import IMAGE, NEXT_IMAGE
+from tests.live.recovery.waiting import wait_for
+
+pytestmark = pytest.mark.needs("docker")
+IDLES = "trap 'exit 0' TERM; while :; do sleep 0.2; done"
+ERROR = r"printf 'HTTP/1.0 500 Error\r\n\r\n'"
+FAULTS = {
+    "never listens": (IDLES, "deploy", "not healthy after"),
+    "dies": (f"timeout 3 httpd -f -p 8080; {IDLES}", "watch", "does not listen on any port"),
+    "answers 500": (f'nc -ll -p 8080 -e sh -c "read line; {ERROR}" & {IDLES}', "watch", "HTTP 500 on port 8080"),
+}
+
+
+@pytest.fixture
+def deploy(world, rig, tmp_path):
+    """Return a function that deploys an image over a server, and returns the watch."""
+
+    def verdicts():
+        return [each for each in world.ask("/watches")["items"] if each["status"] != "running"]
+
+    def states():
+        return tmp_path.rglob("docker/*.json")
+
+    def run(image, *, by_compose=False, **watch):
+        web = {"image": IMAGE, "stop_grace_period": "1s"} | ({"ports": ["8080"]} if by_compose else {})
+        (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web}}))
+        rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+        rig.docker("exec", "shop-web-1", "sh", "-c", "until wget -qO- http://127.0.0.1:8080/; do sleep 0.1; done")
+        entry = {"name": "web", "docker": {"compose": {"project": "shop", "service": "web"}}}
+        entry["watch"] = {"window_s": 6, "poll_s": 1, "grace_s": 1, **watch}
+        world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
+        world.env |= rig.client
+        world.up()
+        world.wait_until_up("web")
+        if by_compose:
+            wait_for(lambda: any('"8080":200' in each.read_text() for each in states()), rig.names)
+            (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web | {"image": image}}}))
+            rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+        else:
+            assert world.run("deploy", "web", image, "--reason", "test").code == 0
+        return wait_for(verdicts, lambda: world.run("status").out)[-1]
+
+    return run
+
+
+def image_of(rig, command):
+    return rig.build("localhost/faulty:2", f"CMD {json.dumps(['sh', '-c', command])}")
+
+
+@pytest.mark.parametrize("command", ["", f"sleep 3; httpd -p 9090 -h /bin; {IDLES}"], ids=["same", "late and moved"])
+def test_a_release_that_serves_passes(rig, deploy, command):
+    watch = deploy(image_of(rig, command) if command else NEXT_IMAGE)
+    assert (watch["status"], watch["reason"]) == ("success", f"answered on port {9090 if command else 8080}")
+    wait_for(lambda: rig.docker("ps", "--all", "--format={{.Names}}") == "shop-web-1", rig.names)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, fault):
+    command, found_by, words = FAULTS[fault]
+    watch = deploy(image_of(rig, command))
+    assert (watch["status"], words in watch["reason"]) == ("failed", True), watch["reason"]
+    rollbacks = ["succeeded"] * (found_by == "watch")
+    wait_for(lambda: finished(world, "rollback_service") == rollbacks, lambda: world.run("status").out)
+    assert (rig.version("shop-web-1"), finished(world, "restart_service")) == ("1", [])
+
+
+def test_a_release_by_compose_has_to_open_its_published_port(rig, deploy):
+    watch = deploy(image_of(rig, f"httpd -p 9090; {IDLES}"), by_compose=True)
+    assert (watch["status"], "does not listen on port 8080" in watch["reason"]) == ("failed", True), watch["reason"]
+
+
+def test_the_probe_can_be_switched_off(rig, deploy):
+    watch = deploy(image_of(rig, IDLES), port=False)
+    assert (watch["status"], watch["reason"]) == ("success", "kept running for 6 s")
