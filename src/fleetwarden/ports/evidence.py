@@ -37,6 +37,11 @@ class InstanceEvidence(Record):
     partly_masked: tuple[str, ...] = ()
     unmasked: tuple[str, ...] = ()
 
+    def __repr__(self) -> str:
+        """Without `unmasked`, since a log line or a traceback may quote this record."""
+        shown = (f"{name}={getattr(self, name)!r}" for name in self.__struct_fields__ if name != "unmasked")
+        return f"InstanceEvidence({', '.join(shown)})"
+
 
 @runtime_checkable
 class EvidenceSource(Protocol):
