@@ -9,8 +9,9 @@ from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.config import selection
 from fleetwarden.app.config.discover import Discovered
 from fleetwarden.app.settings import load_settings
+from fleetwarden.app.uninstall import retire_host, stopped_installation
 from fleetwarden.controllers.cluster import catalog
-from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.errors import NotFound, Refused, Retryable
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.substrates import Discovery
 from fleetwarden.testing import FakeClock, FakeSubstrate
@@ -153,6 +154,31 @@ def test_the_containers_of_a_host_that_is_long_gone_leave_the_registry(shared):
 
     plane.store.transact("silence", silence)
     shared.sees(plane, {"one": "h1"}, "host")
+
+
+@pytest.mark.needs("postgresql")
+def test_a_retired_host_is_forgotten_and_leaves_its_names_free(shared):
+    shared.engines = {("h1", "a"): {"one": "one"}, ("h2", "a"): {"two": "two"}}
+    (second := shared.start("h2")).stop()
+    plane = shared.start("h1")
+
+    def heartbeat(tx):
+        folder = tx.hosts.register("h2", "folder", "holder").folder
+        tx.hosts.publish("h2", "holder", tx.now(), {})
+        tx.placements.claim("two", "h2")
+        tx.placements.claim("process", "h2")
+        return folder
+
+    folder = plane.store.transact("heartbeat", heartbeat)
+    with pytest.raises(Refused, match="has just sent a heartbeat"):
+        retire_host(plane.settings, "h2")
+    (second.settings.fleet_data_dir / "host.id").write_text(folder)
+    with stopped_installation(second.settings, None, "", "") as installation:
+        assert (installation.shared_host(), installation.retire()) == ("h2", ["two"])
+    shared.sees(plane, {"one": "one"})
+    assert plane.store.read(lambda tx: tx.placements.all()) == {"process": "h2"}
+    with pytest.raises(NotFound, match="no host 'h2'"):
+        retire_host(plane.settings, "h2")
 
 
 @pytest.mark.needs("postgresql")

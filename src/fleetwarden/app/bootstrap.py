@@ -449,6 +449,7 @@ class Plane:
             readiness=self.readiness,
             health=self.supervision.evidence,
             passes=lambda: self.loop.states,
+            stopped_services=self._rollouts.stopped_services,
             gate=self.gate,
             deferrals=self.deferrals,
             wakes=self.wakes,

@@ -36,7 +36,15 @@ from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.factory import limit_stalls, open_wakeup_channel, sqlite_path
 
-__all__ = ["LOOK_EVERY_S", "ClusterPeers", "cluster_peers_of", "folder_id", "require_own_name", "require_shardable"]
+__all__ = [
+    "FOLDER_FILE",
+    "LOOK_EVERY_S",
+    "ClusterPeers",
+    "cluster_peers_of",
+    "folder_id",
+    "require_own_name",
+    "require_shardable",
+]
 
 FOLDER_FILE = "host.id"
 LOOK_EVERY_S = 10.0  # maximum interval between host observations

@@ -42,6 +42,7 @@ class ComponentContext:
     readiness: Readiness
     health: Callable[[], FleetHealthEvidence]
     passes: Callable[[], Mapping[str, TickState]]
+    stopped_services: Callable[[], Sequence[str]]  # see `RolloutController.stopped_services`
     gate: Gate
     deferrals: ProposalFilter
     wakes: Wakeups

@@ -24,7 +24,7 @@ SECTIONS = {
     "Policy and safety": "policy freeze storm quarantine recover",
     "Autoscaling": "signals intents shadow handover backtest tune lab campaign",
     "Alerts and notifications": "events playbooks notify messages",
-    "Administration": "token db mcp",
+    "Administration": "token db mcp retire uninstall",
 }
 OTHERS = "Audit log and records"
 # By module below `commands`. It has each under its name or in its `GROUPS`, unless `_ATTRIBUTES` says otherwise.
@@ -35,6 +35,7 @@ _COMMANDS = {
     "setup.import_hpa": "import",
     "setup.up": "up",
     "setup.down": "down",
+    "setup.uninstall": "retire uninstall",
     "setup.docs": "docs",
     "setup.doctor": "doctor validate",
     "inspection.status": "status explain",

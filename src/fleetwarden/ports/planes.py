@@ -26,6 +26,9 @@ class Placements(Protocol):
     def move(self, service: str, host: str) -> None:
         """Assign the service to `host` unconditionally."""
 
+    def release(self, service: str, host: str) -> None:
+        """Make the service unassigned if it is assigned to `host`."""
+
     def all(self) -> Mapping[str, str]:
         """Return the host of each service."""
 
@@ -55,6 +58,9 @@ class Hosts(Protocol):
         Services absent from `seen` become unobserved. Returns whether anything other than timestamps changed, or None,
         without writing, if a later observation is already stored. Raises NotFound for an unregistered host.
         """
+
+    def remove(self, host: str) -> None:
+        """Forget the host and its observations."""
 
     def seen(self, *, besides: str) -> Mapping[tuple[str, str], ObservedService]:
         """Return the latest observations of all other hosts, with original timestamps, by (host, service)."""

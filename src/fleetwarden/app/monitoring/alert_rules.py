@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,10 +21,11 @@ DISK_RESOLVE_AFTER_S = 300.0  # trimming the logs frees space that their writer 
 
 
 class StoreRule:
-    """Pages when the store stays unwritable."""
+    """Pages when the store stays unwritable, and names the services that stay stopped because of that."""
 
-    def __init__(self, probe: StoreProbe, alert: DirectAlert, host: str) -> None:
+    def __init__(self, probe: StoreProbe, alert: DirectAlert, host: str, stopped: Callable[[], Sequence[str]]) -> None:
         self._probe = probe
+        self._stopped = stopped
         self._alert = alert
         self._host = host
         self._was_failing = False  # a plane that resumes from suspension finds its probe overdue once
@@ -33,8 +34,9 @@ class StoreRule:
         """Evaluate the rule, and return the number of delivery attempts."""
         cause, lasted_s = self._probe.failure()
         if self._was_failing and lasted_s >= PAGE_AFTER_S:
+            facts = ". ".join((cause, *self._stopped()))
             consequence = "it cannot repair or report failed services"
-            self._alert.fire(f"The plane on {self._host} cannot write to its store, so {consequence}", cause)
+            self._alert.fire(f"The plane on {self._host} cannot write to its store, so {consequence}", facts)
         elif self._probe.is_stable():
             self._alert.resolve(f"The plane on {self._host} can write to its store again")
         self._was_failing = bool(cause)

@@ -30,7 +30,9 @@ class SelfMonitoring(Component):
         context = AlertContext(parts.settings, parts.clock, parts.configuration, inline=parts.by_hand)
         alert = partial(DirectAlert, context, notifications.file, notifications.channel, notifications.notifier.notify)
         self._probe = StoreProbe(parts.clock, parts.store)
-        self._store_rule = StoreRule(self._probe, alert(name="store", severity="critical"), host)
+        self._store_rule = StoreRule(
+            self._probe, alert(name="store", severity="critical"), host, parts.stopped_services
+        )
         self._pass_rule = PassRule(
             parts.clock, parts.passes, self._probe, alert(name="passes", severity="critical"), host
         )

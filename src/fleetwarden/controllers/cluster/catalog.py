@@ -64,6 +64,14 @@ class StoredCatalog:
         catalog, changed = self._store.read(compare)
         return self._store.transact("discovery", write) if changed else catalog
 
+    def forget(self, tx: Tx, host: str) -> list[str]:
+        """Drop a host's listings, and return the names of their workloads. The caller holds the admission lock."""
+        stored = self._read(tx)
+        workloads = {workload for each in stored.listings if each.host == host for workload in each.entries}
+        others = tuple(each for each in stored.listings if each.host != host)
+        _write(tx, msgspec.structs.replace(stored, listings=others))
+        return sorted(stored.names[each].name for each in workloads & stored.names.keys())
+
     def _read(self, tx: Tx) -> Catalog:
         head = tx.facts.get(FACT)
         if isinstance(head, dict) and head != self._cached[0]:

@@ -37,6 +37,7 @@ from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts import settling, steps
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.stalls import stall_notice
+from fleetwarden.domain.rollouts.stranded import stranded_services
 from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.domain.rollouts.views import Situation, View
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
@@ -107,6 +108,7 @@ class RolloutController:
         self._lock = Lock()
         self._busy: dict[int, bool] = {}  # the actions that have or await a thread, and whether each is urgent
         self._known: set[int] = set()  # the actions of the last pass
+        self._last_stored: dict[int, OutboxRecord] = {}  # of each running rollout, for when the store is lost
         self._closing = False
 
     def serves(self, service: Service) -> bool:
@@ -118,10 +120,25 @@ class RolloutController:
         with self._lock:
             return frozenset(self._busy)
 
+    def stopped_services(self) -> list[str]:
+        """Describe the services that its rollouts have stopped for a snapshot. This does not use the store."""
+        with self._lock:
+            return stranded_services(self._last_stored.values())
+
+    def _remember(self, record: OutboxRecord) -> None:
+        with self._lock:
+            if record.state is OutboxState.RUNNING:
+                self._last_stored[record.seq] = record
+            else:
+                self._last_stored.pop(record.seq, None)
+
     def run(self, records: list[OutboxRecord], fence: LeaseFence) -> None:
         """Make one pass: dispatch each rollout. `records` must have all the rollouts that this plane drives."""
         self._known = {record.seq for record in records}
         self._evidence.keep(self._known)
+        with self._lock:
+            for seq in self._last_stored.keys() - self._known - self._busy.keys():
+                del self._last_stored[seq]
         for record in records:
             self.dispatch(record, fence)
 
@@ -197,6 +214,7 @@ class RolloutController:
             return record, fleet.services.get(record.request.target), tx.now(), is_invalid
 
         record, service, at, entry_is_invalid = self._store.read(read)
+        self._remember(record)
         if record.state is not OutboxState.RUNNING or record.rollout is None:
             return None
         if record.rollout.step is not None:  # an earlier turn has not learnt the outcome of its step
@@ -228,6 +246,7 @@ class RolloutController:
         if stored is None:
             return None
         assert stored.rollout is not None
+        self._remember(stored)
         if stored.idle:  # the decision was to wait
             return stored.rollout
         outcome = self._perform(stored, turn.service, fencing_began)

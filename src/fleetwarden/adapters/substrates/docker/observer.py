@@ -45,11 +45,11 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import (
     observe_vanished,
     record_stable,
 )
-from fleetwarden.adapters.substrates.docker.workloads.state import STEADY
+from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, state_file
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
-from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.evidence import InstanceEvidence
@@ -105,7 +105,7 @@ class DockerFleetObserver:
         key = (spec.endpoint, spec.tls)
         with self._lock:
             if key not in self._endpoints:
-                file = self._state_dir / f"{digest(key)[-16:]}.json" if self._state_dir else None
+                file = state_file(self._state_dir, *key) if self._state_dir else None
                 engine = Engine(self._environment, *key)
                 engine.acting = self._keep_images
                 self._endpoints[key] = Endpoint(engine, self._clock, file, self._on_change, self._environment)

@@ -32,10 +32,15 @@ _MOVE = Statement(
     .where(_P.c.service == param("of", str))
     .returning(_P.c.host)
 )
+_RELEASE = Statement(
+    sa.delete(_P).where(_P.c.service == param("service", str), _P.c.host == param("host", str)).returning(_P.c.host)
+)
 _PLACED = Statement(sa.select(_P.c.host).where(_P.c.service == param("service", str)))
 _PLACEMENTS = Statement(sa.select(_P.c.service, _P.c.host))
 
 _REGISTER = Statement(write(_H).on_conflict_do_nothing().returning(_H.c.host))
+_REMOVE = Statement(sa.delete(_H).where(_H.c.host == param("host", str)).returning(_H.c.host))
+_FORGET_ALL = Statement(sa.delete(_S).where(_S.c.host == param("host", str)).returning(_S.c.service))
 _HOST = Statement(sa.select(*_H.c).where(_H.c.host == param("host", str)))
 _HOSTS = Statement(sa.select(*_H.c).order_by(_H.c.host))
 _LOOKED = Statement(
@@ -91,12 +96,14 @@ class StoredPlacements:
         values = {"service": text("placement.service", service), "host": text("placement.host", host)}
         rows = self._session.change(_CLAIM, **values, at=self._session.now())
         row = rows[0] if rows else self._session.row(_PLACED, service=service)
-        assert row is not None  # placements are never deleted
-        return str(row[0])
+        return self.claim(service, host) if row is None else str(row[0])  # it has just been released
 
     def move(self, service: str, host: str) -> None:
         if self.claim(service, host) != host:
             self._session.change(_MOVE, of=service, to=host, now=self._session.now())
+
+    def release(self, service: str, host: str) -> None:
+        self._session.change(_RELEASE, service=service, host=host)
 
     def all(self) -> Mapping[str, str]:
         return {str(service): str(host) for service, host in self._session.rows(_PLACEMENTS)}
@@ -117,8 +124,11 @@ class StoredHosts:
             looked_at=None,
         )
         row = self._session.row(_HOST, host=host)
-        assert row is not None  # hosts are never deleted
-        return _host(row)
+        return self.register(host, folder, holder) if row is None else _host(row)  # it has just been removed
+
+    def remove(self, host: str) -> None:
+        self._session.change(_FORGET_ALL, host=host)
+        self._session.change(_REMOVE, host=host)
 
     def publish(self, host: str, holder: str, looked_at: Micros, seen: Mapping[str, ObservedService]) -> bool | None:
         by = text("host.holder", holder)

@@ -26,6 +26,7 @@ from fleetwarden.domain.identifiers import digest
 
 __all__ = [
     "COMMAND",
+    "IMAGES",
     "cause_of",
     "environment",
     "facts_in",

@@ -21,7 +21,7 @@ from fleetwarden.domain.identifiers import digest
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageChange
 
-__all__ = ["KeptImages"]
+__all__ = ["FORMER_REPOSITORY", "REPOSITORY", "KeptImages"]
 
 log = structlog.get_logger(__name__)
 # `prune --all` removes the names of an image in use in their order, until one is left. That must be the user's.

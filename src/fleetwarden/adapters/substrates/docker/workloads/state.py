@@ -22,10 +22,20 @@ from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defa
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
 from fleetwarden.domain.fleet import Listening
-from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.domain.images import digest_in, same_tag
 
-__all__ = ["REVISIONS_MAX", "STEADY", "CopyFacts", "EndpointState", "Image", "KnownFolder", "SwarmNames", "Vanished"]
+__all__ = [
+    "REVISIONS_MAX",
+    "STEADY",
+    "CopyFacts",
+    "EndpointState",
+    "Image",
+    "KnownFolder",
+    "SwarmNames",
+    "Vanished",
+    "state_file",
+]
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload
@@ -179,6 +189,10 @@ class _Content(msgspec.Struct):
 _EMPTY = History()
 
 
+def state_file(folder: Path, endpoint: str, tls: str) -> Path:
+    return folder / f"{digest((endpoint, tls))[-16:]}.json"
+
+
 class EndpointState:
     """Without a `path` it is kept in memory only."""
 
@@ -279,6 +293,9 @@ class EndpointState:
 
     def copy_facts(self, selector: str, snapshot: str) -> CopyFacts:
         return self._content.copies.get(selector, {}).get(snapshot, CopyFacts())
+
+    def knows_copy(self, selector: str, snapshot: str) -> bool:
+        return snapshot in self._content.copies.get(selector, {})
 
     def has_copies(self, selector: str) -> bool:
         """Whether the plane has ever taken a snapshot of this workload."""
