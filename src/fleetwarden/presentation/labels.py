@@ -69,6 +69,7 @@ UPDATE_OUTCOMES = {  # the words and the tone of each outcome of a recent update
     "updated": ("updated", "good"),
     "failed": ("failed", "bad"),
     "undone": ("failed, undone", "bad"),
+    "undone_in_part": ("failed, data not all restored", "bad"),
     "halted": ("halted", "warn"),
     "rolled_back": ("rolled back", "warn"),
     "not_applied": ("not applied", "warn"),

@@ -24,6 +24,7 @@ class Result(StrEnum):
     UPDATED = auto()
     FAILED = auto()  # and it still runs
     UNDONE = auto()  # it failed, and no longer runs
+    UNDONE_IN_PART = auto()  # likewise, but it may have changed data that had no copy
     HALTED = auto()  # without a verdict on its image, and it still runs
     ROLLED_BACK = auto()  # although it has not failed itself
     NOT_APPLIED = auto()  # no replica was changed
@@ -77,7 +78,8 @@ def _result_of(release: Release) -> Result:
     if release.phase is Phase.WATCHING and release.runs:
         return Result.WATCHING
     if release.has_failed and release.cause is not FailureCause.ABORTED:
-        return Result.FAILED if release.runs else Result.UNDONE
+        undone = Result.UNDONE_IN_PART if release.uncovered else Result.UNDONE
+        return Result.FAILED if release.runs else undone
     if release.phase is Phase.CANCELLED:
         return Result.NOT_APPLIED
     if release.phase is Phase.FAILED and release.runs:

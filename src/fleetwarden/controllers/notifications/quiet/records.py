@@ -85,7 +85,7 @@ class Records:
         """Whether the service's release with this number has been rolled back."""
         history = self._tx.releases.of(service)
         results = {release.number: result for _, release, result in recent_deploys([history], len(history.releases))}
-        return results.get(number) in (Result.ROLLED_BACK, Result.UNDONE)
+        return results.get(number) in (Result.ROLLED_BACK, Result.UNDONE, Result.UNDONE_IN_PART)
 
     def is_still_alerting(self, failed: Release) -> bool:
         """Whether a playbook has rolled the release back for an alert that has not resolved since."""

@@ -83,7 +83,8 @@ class PortProbes:
         spoke_http = {port for each in known for port, status in each.ports.items() if status}
         silent = [port for each in known for port in each.ports if port not in spoke_http]
         awaited = [port for port in container.published if any(port in each.ports for each in known)]
-        facts = self._probe(container, "ask", wait_s=confirm_s, awaited=awaited, silent=silent)
+        should_listen = container.published or any(each.ports for each in known)
+        facts = self._probe(container, "ask", wait_s=confirm_s if should_listen else 0, awaited=awaited, silent=silent)
         ports = {int(port): status for port, status in facts["ports"].items()} if "ports" in facts else None
         self._answers[container.id] = _Answer(run=container.identity, at_s=self._clock.monotonic(), ports=ports)
         if ports is not None and (own is None or not regression(own, ports)):  # a revision keeps its best answer
