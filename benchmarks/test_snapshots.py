@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from tests.acceptance.cli.world import SETTINGS, eventually, world_in
 from tests.acceptance.containers.test_revisions import finished
 from tests.docker_rig import IMAGE, NEXT_IMAGE, private_engine
@@ -126,12 +126,12 @@ def test_the_memory_of_the_copier(tmp_path, figures):
     job = {"folder": str(tmp_path), "folders": [folder], "declared": False, "max_kb": 2**30, "earlier": "store/1"}
     job |= {"mounted": [], "known": ["1"], "expendable": []}
     for target, task in ((1, "stage"), (1, "copy"), (2, "stage"), (2, "copy")):
-        env = helpers.environment("copier", job | {"target": f"store/{target}"})
+        env = helper_containers.environment("copier", job | {"target": f"store/{target}"})
         measured = (
             "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True, stdout=subprocess.DEVNULL); "
         )
         measured += "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"
-        command = [sys.executable, "-c", measured, sys.executable, *helpers.COMMAND[1:], task]
+        command = [sys.executable, "-c", measured, sys.executable, *helper_containers.COMMAND[1:], task]
         began, peak_kb = time.perf_counter(), int(subprocess.check_output(command, env=env))
         row = {"Files": count, "Copy": target, "Pass": "first" if task == "stage" else "last"}
         figures("The copier", row | {"Time, s": time.perf_counter() - began, "Peak memory, MB": peak_kb / 1024})

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
-from fleetwarden.adapters.substrates.docker.client.helpers import helper_image
+from fleetwarden.adapters.substrates.docker.client.helper_containers import helper_image
 from tests.acceptance.cli.world import eventually
 
 ROOT = Path(__file__).resolve().parents[1]

@@ -12,9 +12,9 @@ from random import Random
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.data.copier import Report
-from fleetwarden.adapters.substrates.docker.helper.facts import DIFFERS, NO_SOURCE, UNTOUCHED
+from fleetwarden.adapters.substrates.docker.programs.facts import DIFFERS, NO_SOURCE, UNTOUCHED
 from tests.adapters.substrates.docker.folder_trees import MB, Gardener, Mounts, describe, is_file, is_folder, paths_in
 from tests.conftest import DEPTH
 
@@ -49,12 +49,12 @@ class Copier:
         """The exit code and the errors."""
         makes_copy = task in ("stage", "copy")
         names = {"target": f"store/{copy}" if makes_copy else "store/aside", "source": f"store/{copy}"}
-        env = helpers.environment("copier", self.job | names | {"folders": [self.folder]})
+        env = helper_containers.environment("copier", self.job | names | {"folders": [self.folder]})
         *others, (last, source) = json.loads(env["PROGRAM"]).items()
         env["PROGRAM"] = json.dumps(dict(others) | {last: f"{source}\nimport sys\n{TRUSTING}{self.prelude}{prelude}"})
-        command = [*before, sys.executable, *helpers.COMMAND[1:], task]
+        command = [*before, sys.executable, *helper_containers.COMMAND[1:], task]
         ran = subprocess.run(command, env=env, capture_output=True, text=True, timeout=120, check=False, **popen)
-        self.report = Report.of(helpers.facts_in(ran.stdout))
+        self.report = Report.of(helper_containers.facts_in(ran.stdout))
         return ran.returncode, ran.stderr.strip()
 
     def cut_short(self, task):

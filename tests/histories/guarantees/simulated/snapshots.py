@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 
-from fleetwarden.adapters.substrates.docker.helper.facts import DIFFERS, NO_SOURCE
+from fleetwarden.adapters.substrates.docker.programs.facts import DIFFERS, NO_SOURCE
 from tests.histories.guarantees.simulated.application import DAMAGED
 from tests.histories.guarantees.simulated.engine import refusal, sha, timestamp
 from tests.histories.guarantees.story import DATABASES

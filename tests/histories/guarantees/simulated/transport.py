@@ -9,7 +9,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.docker import observer
 from fleetwarden.adapters.substrates.docker.actions import background
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose import compose_files
 from fleetwarden.adapters.substrates.docker.data import saved_files
@@ -123,8 +123,8 @@ class Transport:
             patch.object(observer, "Engine", lambda *_: Client(self)),
             patch.object(endpoint, "EventWatcher", self._connect),
             patch.object(background, "Thread", InlineThread),
-            patch.object(helpers, "helper_image", lambda _: "helper"),
-            patch.object(helpers, "run", lambda *_: ({}, "")),  # a snapshot's volume stands for its files
+            patch.object(helper_containers, "helper_image", lambda _: "helper"),
+            patch.object(helper_containers, "run", lambda *_: ({}, "")),  # a snapshot's volume stands for its files
             patch.object(saved_files, "save", lambda *_: ""),
             patch.object(port_probes, "is_probed", lambda _: False),  # its containers have no ports
             patch.object(folder_listing, "_run", getattr(self.engine, "list_on_host", None)),

@@ -9,7 +9,7 @@ from functools import partial
 from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import copier, snapshot_store, snapshot_volumes
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import FORMER_REPOSITORY, REPOSITORY
@@ -130,7 +130,7 @@ class Leftovers:
         if self._engine.find(f"/volumes/{snapshot_store.STORE}") is None:
             return []
         image, job = (
-            self._image or helpers.helper_image(self._engine),
+            self._image or helper_containers.helper_image(self._engine),
             copier.Job(source="from", path=".", limit=FOLDERS_MAX),
         )
         request = copier.copier_request(image, "listing", job, {"from": snapshot_store.STORE})
@@ -181,7 +181,7 @@ class Leftovers:
 
 def _kind_of(tag: str) -> str:
     """Return "" for a tag that is not the plane's."""
-    kinds = {REPOSITORY: "rollback tag", FORMER_REPOSITORY: "rollback tag", helpers.IMAGES: "helper image"}
+    kinds = {REPOSITORY: "rollback tag", FORMER_REPOSITORY: "rollback tag", helper_containers.IMAGES: "helper image"}
     return kinds.get(tag.rpartition(":")[0], "")
 
 

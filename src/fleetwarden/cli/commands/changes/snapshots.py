@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-import time
+from threading import Event
 from typing import Annotated
 from urllib.parse import quote
 
@@ -67,7 +67,10 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
 @connected
 def take(call: Call, service: ServiceArgument) -> None:
     """Copy a service's data now, without stopping it. The copy is kept until you remove it."""
-    plane, began = call.plane(), time.monotonic()
+    from fleetwarden.app.storage.data_dir import system_clock
+
+    clock = system_clock()
+    plane, began = call.plane(), clock.monotonic()
     snapshot, reported_s = plane.ask("POST", _path(service)).body["id"], 0.0
     while True:
         found = next((each for each in plane.get(_path(service))["items"] if each["id"] == snapshot), None)
@@ -78,10 +81,10 @@ def take(call: Call, service: ServiceArgument) -> None:
         if found["failure"]:
             plane.delete(f"{_path(service)}/{snapshot}")
             raise FleetError(f"no snapshot was taken: {found['failure']}")
-        if (elapsed_s := time.monotonic() - began) >= reported_s + PROGRESS_S:
+        if (elapsed_s := clock.monotonic() - began) >= reported_s + PROGRESS_S:
             call.progress(f"still copying after {elapsed_s:.0f} s")
             reported_s = elapsed_s
-        time.sleep(0.5)
+        clock.wait(Event(), 0.5)
     if call.as_json:
         call.show_json(found)
         return
@@ -118,12 +121,15 @@ def export(call: Call, service: ServiceArgument, snapshot: SnapshotArgument, pat
     if sys.stdout.isatty() or call.as_json:
         hint = "add > copy.tar or | tar x, and with docker compose exec, the option -T"
         raise Misconfigured("the output is a tar archive, which is neither JSON nor fit for a terminal", hint=hint)
-    size, reported_at = 0, time.monotonic()
+    from fleetwarden.app.storage.data_dir import system_clock
+
+    clock = system_clock()
+    size, reported_at = 0, clock.monotonic()
     for chunk in call.plane().download(f"{_path(service)}/{quote(snapshot, safe='')}/archive", {"path": path}):
         size += sys.stdout.buffer.write(chunk)
-        if time.monotonic() >= reported_at + PROGRESS_S:
+        if clock.monotonic() >= reported_at + PROGRESS_S:
             print(f"exported {in_units(size)}", file=sys.stderr)
-            reported_at = time.monotonic()
+            reported_at = clock.monotonic()
 
 
 @snapshots.command("restore")

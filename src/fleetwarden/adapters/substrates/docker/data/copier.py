@@ -1,6 +1,6 @@
 """The containers that check, copy and restore data: how they are created, and what they report.
 
-A copier runs `helper.copier`, and outlives the plane. It has no network, and only the data and the copies mounted.
+A copier runs `programs.copier`, and outlives the plane. It has no network, and only the data and the copies mounted.
 The locator shows the kernel's view of the mounts of all running containers, without access to their files.
 """
 
@@ -13,10 +13,10 @@ from contextlib import suppress
 import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data.places import Mount, location, mount_at, within
-from fleetwarden.adapters.substrates.docker.helper import facts
+from fleetwarden.adapters.substrates.docker.programs import facts
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import DISPOSABLE
 from fleetwarden.domain.errors import Refused
@@ -123,7 +123,7 @@ class Report(Record):
     @classmethod
     def of(cls, printed: Json) -> Report:
         """A file's name need not be valid UTF-8."""
-        text = msgspec.json.decode(helpers.printable(printed))
+        text = msgspec.json.decode(helper_containers.printable(printed))
         return msgspec.convert({key: text[key] for key in cls.__struct_fields__ if key in text}, cls)
 
     def left_out_with(self, sharing: Sharing) -> dict[str, str]:
@@ -145,7 +145,7 @@ class Report(Record):
 
 
 def report_of(engine: Engine, container_id: str) -> Report:
-    return Report.of(helpers.facts_of(engine, container_id))
+    return Report.of(helper_containers.facts_of(engine, container_id))
 
 
 def run_of(engine: Engine, helper: Container | None) -> Run:
@@ -158,7 +158,7 @@ def run_of(engine: Engine, helper: Container | None) -> Run:
         return Run(state=JobState.ENDED)
     cause = ""
     with suppress(EngineError):
-        cause = helper.start_error or redact(helpers.cause_of(engine, helper.id))
+        cause = helper.start_error or redact(helper_containers.cause_of(engine, helper.id))
     if helper.exit_code in _NOT_EXECUTABLE or "exec format error" in cause:
         return Run(state=JobState.ENDED, failure=NO_PYTHON, how=Failed.OTHERWISE)
     killed = helper.exit_code in _KILLED and not helper.oom_killed
@@ -174,18 +174,18 @@ def copier_request(
     folders: Sequence[Folder] = (),
     sharing: Sharing = Sharing(),  # noqa: B008 - it is frozen
 ) -> Json:
-    """`task` is one of `helper.copier.TASKS`. `volumes` has the names of those with copies, by their mount point."""
+    """`task` is one of `programs.copier.TASKS`. `volumes` has the names of those with copies, by their mount point."""
     mounts = [each.mount.request(f"{ROOT}/data/{each.number}", writable=task in _WRITING_TASKS) for each in folders]
     for point, name in volumes.items():
         mounts.append({"Type": "volume", "Source": name, "Target": f"{ROOT}/{point}", "ReadOnly": point == "from"})
     own = {"folder": ROOT, "declared": sharing.declared, "folders": [each.for_copier(sharing) for each in folders]}
     host = {"Mounts": mounts, "CapAdd": _CAPABILITIES, "UsernsMode": "host"}
-    return helpers.request(image, "copier", task, msgspec.to_builtins(job) | own, host)
+    return helper_containers.request(image, "copier", task, msgspec.to_builtins(job) | own, host)
 
 
 def locator_request(image: str, mounts: Collection[Mount]) -> Json:
     """The mounts are masked, and it has no privileges."""
     requests = [each.request(f"{ROOT}/{at}", writable=False) for at, each in enumerate(mounts)]
-    body = helpers.request(image, "probe", "", {}, {"Mounts": requests, "MaskedPaths": _MASKED})
+    body = helper_containers.request(image, "probe", "", {}, {"Mounts": requests, "MaskedPaths": _MASKED})
     body["Labels"][labels.HELPER] = "locator"
     return body | {"Entrypoint": ["python3", "-I", "-S", "-c", _LOCATE], "Env": [], "User": "65534:65534"}

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import archives, copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
@@ -95,7 +95,7 @@ def save(operation: Operation, old: Container, new: Container) -> str:
 def _store(operation: Operation, old: Container, snapshot: str, paths: Sequence[str]) -> int:
     """Copy the paths into a new snapshot, and return its size in kB."""
     engine, block = operation.engine, operation.call.service.rollout.snapshot
-    image = (block and block.image) or helpers.helper_image(engine)
+    image = (block and block.image) or helper_containers.helper_image(engine)
     described = volumes.new_snapshot(snapshot, old.revision, ["/"], operation.endpoint.clock.now(), Occasion.FILES)
     store = snapshot_store.ensure_store(engine)
     operation.endpoint.state.record_copy(operation.spec.selector, snapshot, complete=False)
@@ -111,7 +111,7 @@ def _store(operation: Operation, old: Container, snapshot: str, paths: Sequence[
         yield archives.END
 
     request = copier.copier_request(image, "remove", copier.Job(), {"store": snapshot_store.STORE})
-    with helpers.started(engine, f"fleetwarden-save-{snapshot}", request, start=False) as helper:
+    with helper_containers.started(engine, f"fleetwarden-save-{snapshot}", request, start=False) as helper:
         engine.upload(helper, f"{copier.ROOT}/store", filter(None, archive()))
     return math.ceil(size / 1024)
 

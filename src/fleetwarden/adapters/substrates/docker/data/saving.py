@@ -8,7 +8,7 @@ from threading import Event, Thread
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 
@@ -47,6 +47,8 @@ def _writes(operation: Operation, container: Container) -> bool:
     """Whether its processes write to a disk within `QUIET_S`. False if that cannot be seen."""
     engine = operation.engine
     with suppress(EngineError):
-        body = helpers.joining(engine, container.id, "writes", {"wait_s": QUIET_S})
-        return bool(helpers.run(engine, f"fleetwarden-writes-{container.id[:12]}", body, 6 * QUIET_S)[0].get("writes"))
+        body = helper_containers.joining(engine, container.id, "writes", {"wait_s": QUIET_S})
+        return bool(
+            helper_containers.run(engine, f"fleetwarden-writes-{container.id[:12]}", body, 6 * QUIET_S)[0].get("writes")
+        )
     return False

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import copier
 
@@ -67,7 +67,7 @@ def place_of(volume: Json | None, point: str) -> tuple[str, dict[str, str]]:
 
 def run_copier(engine: Engine, name: str, body: Json, timeout_s: float) -> Json:
     """Run a copier to its end, and return its facts. Raises EngineError, also if the copier fails."""
-    facts, failure = helpers.run(engine, f"fleetwarden-{name}", body, timeout_s)
+    facts, failure = helper_containers.run(engine, f"fleetwarden-{name}", body, timeout_s)
     if failure:
         raise EngineError(failure)
     return facts
@@ -76,7 +76,7 @@ def run_copier(engine: Engine, name: str, body: Json, timeout_s: float) -> Json:
 def remove_files(engine: Engine, snapshots: Sequence[str], image: str = "") -> None:
     """Remove the folders of copies whose volumes are gone. Raises EngineError."""
     if snapshots and engine.find(f"/volumes/{STORE}") is not None:
-        job, image = copier.Job(expendable=tuple(snapshots)), image or helpers.helper_image(engine)
+        job, image = copier.Job(expendable=tuple(snapshots)), image or helper_containers.helper_image(engine)
         run_copier(
             engine, f"remove-{snapshots[0]}", copier.copier_request(image, "remove", job, {"store": STORE}), REMOVE_S
         )

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
@@ -182,7 +182,9 @@ class SnapshotTasks:
         locator = self._helpers[LOCATE]
         if locator is None or locator.state != "exited":
             return Places(self._facts(self._first).places)
-        found = Places.from_mountinfo(helpers.output_of(self._engine, locator.id, stdout=1), mounts_of(locator))
+        found = Places.from_mountinfo(
+            helper_containers.output_of(self._engine, locator.id, stdout=1), mounts_of(locator)
+        )
         return found.near(mount.source for path in self._paths if (mount := mount_at(self._own, path)))
 
     @cached_property
@@ -226,7 +228,7 @@ class SnapshotTasks:
         if helper is not None and helper.alive:
             return
         try:
-            image = self._block.image or helpers.helper_image(self._engine)
+            image = self._block.image or helper_containers.helper_image(self._engine)
             store = snapshot_store.ensure_store(self._engine)
         except EngineError as error:
             if error.status is None:

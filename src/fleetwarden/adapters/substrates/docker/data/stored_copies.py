@@ -10,7 +10,7 @@ from threading import Thread
 import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import archives, copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
@@ -39,7 +39,7 @@ class StoredCopies:
         self._service, self._block = service, service.rollout.snapshot or SnapshotBlock()
 
     def _image(self) -> str:
-        return self._block.image or helpers.helper_image(self._engine)
+        return self._block.image or helper_containers.helper_image(self._engine)
 
     def _container(self) -> Container:
         if not (replicas := self._endpoint.replicas_of(self._spec)):
@@ -145,7 +145,7 @@ class StoredCopies:
 
         def stream() -> Iterator[bytes]:
             name = f"fleetwarden-export-{snapshot.id}-{self._unique()}"
-            with helpers.started(self._engine, name, request, start=False) as helper:
+            with helper_containers.started(self._engine, name, request, start=False) as helper:
                 for stored, own in parts:
                     yield from archives.members_of(self._engine, helper, f"{copier.ROOT}/{source}/{stored}", own[1:])
             yield archives.END

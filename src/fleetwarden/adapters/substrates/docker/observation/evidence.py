@@ -7,7 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError
-from fleetwarden.adapters.substrates.docker.client.helpers import unframe
+from fleetwarden.adapters.substrates.docker.client.helper_containers import unframe
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec

@@ -15,7 +15,7 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.client import helpers
+from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -213,7 +213,9 @@ class PortProbes:
         return facts
 
     def _run_helper(self, container: Container, task: str, job: Json, timeout_s: float) -> tuple[Json, str]:
-        body = helpers.joining(self._engine, container.id, task, job | {"shared_network": container.shares_ports})
+        body = helper_containers.joining(
+            self._engine, container.id, task, job | {"shared_network": container.shares_ports}
+        )
         if container.shares_ports and body["HostConfig"]["PidMode"] != f"container:{container.id}":
             return {}, "it shares both its network and its processes, so its own sockets are unknown"
-        return helpers.run(self._engine, f"fleetwarden-probe-{container.id[:12]}", body, timeout_s)
+        return helper_containers.run(self._engine, f"fleetwarden-probe-{container.id[:12]}", body, timeout_s)

@@ -15,7 +15,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.podman import is_podman
-from fleetwarden.adapters.substrates.docker.helper.facts import DATABASE_FILE
+from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE
 from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database

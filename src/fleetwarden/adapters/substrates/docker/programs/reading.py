@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import stat
 
-from fleetwarden.adapters.substrates.docker.helper.facts import Job, report
-from fleetwarden.adapters.substrates.docker.helper.files import Entry
+from fleetwarden.adapters.substrates.docker.programs.facts import Job, report
+from fleetwarden.adapters.substrates.docker.programs.files import Entry
 
 __all__ = ["listing"]
 

@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
-from fleetwarden.adapters.substrates.docker.helper.facts import Failure
-from fleetwarden.adapters.substrates.docker.helper.files import Entry, kind
+from fleetwarden.adapters.substrates.docker.programs.facts import Failure
+from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
 
 __all__ = ["Folder", "Scope", "entry_at", "joined", "mount_table", "walk"]
 

@@ -23,8 +23,8 @@ from contextlib import closing
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from fleetwarden.adapters.substrates.docker.helper import files
-from fleetwarden.adapters.substrates.docker.helper.folders import Folder, Scope, entry_at, joined, walk
+from fleetwarden.adapters.substrates.docker.programs import files
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scope, entry_at, joined, walk
 
 __all__ = ["Copy", "Row"]
 

@@ -11,12 +11,12 @@ import stat
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from fleetwarden.adapters.substrates.docker.helper import files
-from fleetwarden.adapters.substrates.docker.helper.copies import Copy
-from fleetwarden.adapters.substrates.docker.helper.copying import opened_if_folder
-from fleetwarden.adapters.substrates.docker.helper.facts import Failure
-from fleetwarden.adapters.substrates.docker.helper.files import Entry, kind
-from fleetwarden.adapters.substrates.docker.helper.folders import Folder, entry_at, joined
+from fleetwarden.adapters.substrates.docker.programs import files
+from fleetwarden.adapters.substrates.docker.programs.copies import Copy
+from fleetwarden.adapters.substrates.docker.programs.copying import opened_if_folder
+from fleetwarden.adapters.substrates.docker.programs.facts import Failure
+from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined
 
 __all__ = ["Restore", "differences"]
 

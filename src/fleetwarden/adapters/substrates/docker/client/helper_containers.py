@@ -1,6 +1,6 @@
 """The plane's helper containers: their image, how they get their program, and what they report.
 
-A helper runs a module of the package `helper`. It gets the source and its job in its environment, so its image needs
+A helper runs a module of the package `programs`. It gets the source and its job in its environment, so its image needs
 nothing but Python. That image is the plane's own, or one that a plane outside a container makes from its interpreter.
 """
 
@@ -18,7 +18,7 @@ from importlib.resources import files
 from threading import Lock
 from types import MappingProxyType
 
-from fleetwarden.adapters.substrates.docker import helper, labels
+from fleetwarden.adapters.substrates.docker import labels, programs
 from fleetwarden.adapters.substrates.docker.client import interpreter_image
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
@@ -55,7 +55,7 @@ import json, os, sys
 for name, source in json.loads(os.environ["PROGRAM"]).items():
     sys.modules[name] = module = type(sys)(name)
     exec(compile(source, name, "exec"), vars(module))
-sys.modules["{helper.__name__}.facts"].main(module.TASKS[sys.argv[1]], json.loads(os.environ["JOB"]))
+sys.modules["{programs.__name__}.facts"].main(module.TASKS[sys.argv[1]], json.loads(os.environ["JOB"]))
 """
 COMMAND = ("python3", "-I", "-S", "-X", "utf8", "-c", _BOOTSTRAP)  # followed by the task
 _IMPORT = re.compile(r"^ *(?:import|from) (?!fleetwarden)([\w.]+)(?: import .*)?$", re.MULTILINE)
@@ -65,10 +65,10 @@ _importing = Lock()
 @cache
 def _sources(program: str) -> dict[str, str]:
     """Return the source of each module by its name, and first that of their package."""
-    folder = files(helper)
-    modules = {f"{helper.__name__}.{name}": folder.joinpath(f"{name}.py") for name in _PROGRAMS[program]}
-    package = f"import sys\n__getattr__ = lambda name: sys.modules.get('{helper.__name__}.' + name)"
-    return {helper.__name__: package} | {name: file.read_text(encoding="utf-8") for name, file in modules.items()}
+    folder = files(programs)
+    modules = {f"{programs.__name__}.{name}": folder.joinpath(f"{name}.py") for name in _PROGRAMS[program]}
+    package = f"import sys\n__getattr__ = lambda name: sys.modules.get('{programs.__name__}.' + name)"
+    return {programs.__name__: package} | {name: file.read_text(encoding="utf-8") for name, file in modules.items()}
 
 
 def environment(program: str, job: Json) -> dict[str, str]:

@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from fleetwarden.adapters.substrates.docker.helper import files
-from fleetwarden.adapters.substrates.docker.helper.facts import DATABASE_FILE, Failure
-from fleetwarden.adapters.substrates.docker.helper.folders import Folder, Scope, entry_at, joined
+from fleetwarden.adapters.substrates.docker.programs import files
+from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE, Failure
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scope, entry_at, joined
 
 __all__ = ["Survey", "free_kb", "is_of_database", "leave_out_bulk", "parts_of", "unrestorable"]
 

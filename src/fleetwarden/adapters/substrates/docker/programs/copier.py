@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 
-from fleetwarden.adapters.substrates.docker.helper import files, selection
-from fleetwarden.adapters.substrates.docker.helper.copies import Copy
-from fleetwarden.adapters.substrates.docker.helper.copying import Pass
-from fleetwarden.adapters.substrates.docker.helper.facts import (
+from fleetwarden.adapters.substrates.docker.programs import files, selection
+from fleetwarden.adapters.substrates.docker.programs.copies import Copy
+from fleetwarden.adapters.substrates.docker.programs.copying import Pass
+from fleetwarden.adapters.substrates.docker.programs.facts import (
     DIFFERS,
     NO_SOURCE,
     UNTOUCHED,
@@ -23,10 +23,10 @@ from fleetwarden.adapters.substrates.docker.helper.facts import (
     Job,
     report,
 )
-from fleetwarden.adapters.substrates.docker.helper.folders import Folder, Scope, entry_at, joined, walk
-from fleetwarden.adapters.substrates.docker.helper.reading import listing
-from fleetwarden.adapters.substrates.docker.helper.restoring import Restore, differences
-from fleetwarden.adapters.substrates.docker.helper.selection import Survey, free_kb, is_of_database
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scope, entry_at, joined, walk
+from fleetwarden.adapters.substrates.docker.programs.reading import listing
+from fleetwarden.adapters.substrates.docker.programs.restoring import Restore, differences
+from fleetwarden.adapters.substrates.docker.programs.selection import Survey, free_kb, is_of_database
 
 __all__ = ["TASKS"]
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from fleetwarden.adapters.substrates.docker.helper.facts import Failure, Job, report
+from fleetwarden.adapters.substrates.docker.programs.facts import Failure, Job, report
 
 __all__ = ["TASKS"]
 

@@ -17,11 +17,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from fleetwarden.adapters.substrates.docker.helper import files
-from fleetwarden.adapters.substrates.docker.helper.copies import Copy, Row
-from fleetwarden.adapters.substrates.docker.helper.facts import Failure
-from fleetwarden.adapters.substrates.docker.helper.files import Entry, kind
-from fleetwarden.adapters.substrates.docker.helper.folders import Folder, entry_at, joined
+from fleetwarden.adapters.substrates.docker.programs import files
+from fleetwarden.adapters.substrates.docker.programs.copies import Copy, Row
+from fleetwarden.adapters.substrates.docker.programs.facts import Failure
+from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined
 
 __all__ = ["Pass", "opened_if_folder"]
 

@@ -1,4 +1,0 @@
-"""The programs that run in the plane's helper containers: the copier and the port probe.
-
-They use only the standard library and each other, since `client.helpers` sends their source to any Python 3.11.
-"""
