@@ -18,7 +18,14 @@ EXEMPT = {
     "proposals, which the gate decides": ["/actions", "/gate/flagger", "/page/propose"],
     "votes, which a rule's approvers decide": ["/approvals/grant", "/approvals/reject", "/page/approvals"],
     "evidence for controllers": ["/signals", "/events", "/events/{source}", "/updates/check", "/page/updates"],
-    "no effect on a service": ["/policy/suggestions", "/notify/test", "/login", "/logout"],
+    "no effect on a service": [
+        "/policy/suggestions",
+        "/policy/explain",
+        "/notify/test",
+        "/services/{name}/snapshots",
+        "/login",
+        "/logout",
+    ],
 }
 FORMS = {
     "/page/service": [{"change": change} for change in ("clear", "adopt", "revert")],

@@ -11,7 +11,7 @@ from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.policy.rules import RateLimit, Rule
-from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.domain.rollouts.snapshots import Occasion, Snapshot
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.testing import a_policy, a_service
 from tests.acceptance.http.world import World
@@ -21,7 +21,9 @@ NOBODY, ADMIN, BOTH = [], [Role.ADMIN], [Role.OPERATOR, Role.ADMIN]
 
 class Keeper:
     def __init__(self):
-        self.kept = [Snapshot(id="s1", at=1, version="1", definition="", paths=(), replaced=False, volume="v")]
+        self.kept = [
+            Snapshot(id="s1", at=1, version="1", definition="", paths=(), occasion=Occasion.DEPLOY, volume="v")
+        ]
 
     def snapshots(self, _service):
         return self.kept

@@ -175,7 +175,10 @@ def test_a_label_sets_jobs_or_a_snapshot_only_where_hooks_are_allowed(selector, 
     fleet, warnings = labelled({"follow": "digest", f"rollout.{key}": value}, selector=selector)
     web = fleet.services["web"]
     assert problem in warnings
-    assert (bool(web.rollout.runs_jobs or web.rollout.snapshot), web.follow is None) == (not problem, bool(problem))
+    assert (bool(web.rollout.runs_jobs or web.rollout.declared_paths), web.follow is None) == (
+        not problem,
+        bool(problem),
+    )
 
 
 @pytest.mark.parametrize(

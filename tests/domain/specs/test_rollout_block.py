@@ -79,7 +79,7 @@ def test_a_valid_block_is_read_with_its_defaults(value, substrate, block):
         ({"jobs": True}, CONTAINER, "rollout jobs"),
         *(({"jobs": "run"}, each, "is for containers and Compose") for each in (PROCESS, PLATFORM)),
         *(({"snapshot": ["/data"]}, each, "is for containers and Compose") for each in (PROCESS, PLATFORM)),
-        *(({"snapshot": each}, CONTAINER, "expected a list of 1 to 16") for each in ("/data", True, [], {"keep": 1})),
+        *(({"snapshot": each}, CONTAINER, "or a list of 1 to 16") for each in ("/data", True, [], {"paths": []})),
         *(({"snapshot": [path]}, CONTAINER, "name each folder once") for path in ("/", "data", "/data/../etc")),
         ({"snapshot": {"paths": ["/data"], "keep": 0}}, CONTAINER, "out of range"),
         ({"snapshot": ["/data"], "order": "start-first"}, CONTAINER, "does not go with snapshot"),

@@ -3,10 +3,10 @@
 import json
 from datetime import UTC, datetime
 
-from fleetwarden.testing.system import START
 from tests.histories.guarantees.story import COMPOSE, PROCESS, WINDOW_S
 
 JOBS_PER_REPLICA = 10
+START_S = 1_800_000_000  # when the simulated clock begins
 
 
 def settings(story):
@@ -38,7 +38,7 @@ def entry(story, shape, version, *, mistyped=False, **substrate):
 def _window(story):
     if story.window_at is None:
         return {}
-    ends = (datetime.fromtimestamp(START / 1e6 + story.window_at + after_s, UTC) for after_s in (0, WINDOW_S))
+    ends = (datetime.fromtimestamp(START_S + story.window_at + after_s, UTC) for after_s in (0, WINDOW_S))
     return {"maintenance_window": {"hours": "-".join(f"{end:%H:%M}" for end in ends)}}
 
 

@@ -1100,7 +1100,7 @@ def test_a_snapshot_undoes_a_job_only_if_that_mounts_it_and_no_dependency_has_da
     with SimulatedWorld(story := replace(story, shapes=(DB, *shapes))) as world:
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
-        assert any("is not in the snapshot" in each["text"] for _, each in world.messages) == elsewhere
+        assert any("data outside the snapshot" in each["text"] for _, each in world.messages) == elsewhere
         assert len(world.get("/incidents?state=open")["items"]) == elsewhere, history.oracle.trace()
 
 

@@ -103,7 +103,7 @@ def test_a_target_without_output_gets_none():
 def test_a_restore_is_one_page_that_says_what_happens_to_the_data_and_one_resolve():
     with running(story=application(snapshot=True)) as world:
         release(world, "late")
-        [(priority, title)] = heard(world, 400)
+        [(priority, title)] = heard(world, 250)  # before its crashes become an outage, which pages again
         assert (priority, title.endswith("2.0 failed. Go back to 1.0?")) == ("high", True)
         assert "The data returns to 08:0" in body(world)
         assert world.command("approvals", "grant", "A-1", "--reason", "a story")[0] == 0

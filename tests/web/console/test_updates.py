@@ -65,6 +65,7 @@ def test_the_command_lists_the_same_with_and_without_a_plane(fleet, monkeypatch,
     assert (json.loads(body.out)["items"][0]["available"], check.code) == (new, 1)
     fleet.stop()
     shell.setenv("FLEET_DATA_DIR", str(fleet.folder))
+    monkeypatch.setattr("fleetwarden.app.offline.SystemClock", lambda: fleet.clock)  # else the clock has stepped
     assert json.loads(shell("updates", "--json", "--config", str(fleet.folder)).out) == json.loads(body.out)
 
 

@@ -167,7 +167,9 @@ def _time_for_copies(members: Sequence[Follower]) -> float:
     stepped = [each.observed for each in members if each.service.capabilities.stepped]
     if not is_declared and any(each.total > 1 or each.ready_in_rollout for each in stepped):
         return 0.0
-    copying = (each.service.rollout for each in members if each.observed.snapshot_paths)
+    copying = (
+        each.service.rollout for each in members if each.service.rollout.declared_paths or each.observed.snapshot_paths
+    )
     return sum(each.snapshot.timeout_s for each in copying if each.snapshot is not None)
 
 

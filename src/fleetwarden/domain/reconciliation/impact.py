@@ -71,14 +71,14 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         elif kind == Kind.ROLLBACK and len(chosen) < len(observed.instances) and not stops_ready:
             fewest = observed.ready
         else:
-            copies = SNAPSHOT in params or (kind == Kind.DEPLOY and bool(observed.snapshot_paths))
+            copies = SNAPSHOT in params or (kind == Kind.DEPLOY and _takes_snapshot(service, observed))
             fewest = 0 if kind == Kind.STOP or copies or not observed.ready else observed.ready_in_rollout
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])
     summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
-    if kind == Kind.DEPLOY and (data := _data_in_deploy(observed)):
+    if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
         fact["data"] = data
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
@@ -90,17 +90,21 @@ def with_note(request: ActionRequest, note: str) -> ActionRequest:
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
 
-def _data_in_deploy(observed: ObservedService) -> str:
+def _data_in_deploy(service: Service, observed: ObservedService) -> str:
     effects = observed.side_effects.get(Kind.DEPLOY, ())
     backs_up, job = (
         BACKS_UP in effects,
         "; a job may migrate it" * any(each.endswith(BEFORE_REPLICAS) for each in effects),
     )
-    if observed.snapshot_paths:
+    if _takes_snapshot(service, observed):
         return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, to restore if the release fails" + job
     if backs_up or job or observed.has_volume or observed.needs_volume:
         return f"{BACKS_UP if backs_up else 'no backup runs first'}{job}; a rollback does not restore it"
     return ""
+
+
+def _takes_snapshot(service: Service, observed: ObservedService) -> bool:
+    return bool(service.rollout.declared_paths or observed.snapshot_paths)
 
 
 def target_of(rollback: ActionRequest) -> Revision:
