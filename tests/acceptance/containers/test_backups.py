@@ -172,7 +172,7 @@ def test_a_service_that_is_down_takes_its_fix_without_a_backup_once_a_person_agr
 
 def test_old_code_on_migrated_data_pages_and_names_the_backup(world, rig, registry, tmp_path):  # noqa: F811
     registry.push("shop", "latest", "1")
-    rollout = json.dumps({"jobs": "run", "before": {"command": ["true"]}})
+    rollout = json.dumps({"jobs": "run", "snapshot": "off", "before": {"command": ["true"]}})
     labels = {"fleetwarden.follow": "digest", "fleetwarden.rollout": rollout}
     awaits = {"migrate": {"condition": "service_completed_successfully"}}
     services = {
