@@ -31,6 +31,7 @@ __all__ = [
     "Capabilities",
     "DesiredState",
     "Drift",
+    "EnvFileSource",
     "Fleet",
     "FleetIndex",
     "HealthCheck",
@@ -170,6 +171,13 @@ class Upstream(Record):
     folder: str = "."  # where the command runs
 
 
+class EnvFileSource(Record):
+    """Where each start reads the variables of an unpinned `env_file`."""
+
+    paths: tuple[str, ...]  # absolute; later files win
+    overridden: tuple[str, ...] = ()  # the names that the declared `env` sets
+
+
 class ProcessSpec(Record):
     """How a service runs as local processes.  Placeholders: {port} (first port + index), {index}, {version}, {name}.
 
@@ -189,6 +197,7 @@ class ProcessSpec(Record):
     env_file: Mapping[str, str] = {}  # the variables of those files that `env` does not override
     # True: they are in `env` too, and so part of a revision. False or None (not declared): each start gets these.
     pin_env_file: bool | None = None
+    env_file_source: EnvFileSource | None = None
 
     # Stored approvals hold a digest of every field. Leave a new field out at its default, so that they stay valid.
     substrate: ClassVar[str] = "process"
@@ -200,7 +209,7 @@ class ProcessSpec(Record):
             del fields["stop_scope"]
         if self.upstream is None:
             del fields["upstream"]
-        del fields["env_file"]
+        del fields["env_file"], fields["env_file_source"]
         if self.pin_env_file is not False:  # stored approvals have the field only where it is declared as false
             del fields["pin_env_file"]
         return {"host": self.host, "spec": digest([fields, version])}

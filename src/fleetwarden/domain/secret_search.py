@@ -12,13 +12,21 @@ import re
 from collections.abc import Iterable, Iterator
 from urllib.parse import quote, quote_plus
 
-__all__ = ["SecretSearch"]
+__all__ = ["SecretSearch", "exact_forms"]
 
 FRAGMENT = 8  # characters of a skeleton; fewer would be found in harmless text
 _MIXED_MIN, _PHRASE_MIN = 6, 12  # the same for a whole secret: with both letters and digits, and otherwise
 _ESCAPE = re.compile(r"%(?:25)?[0-9A-Fa-f]{2}|\\++(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[0-3][0-7]{2})?|&#?\w{2,6};")
 _KEPT = re.compile(r"[A-Za-z0-9]")
 _READABLE = re.compile(r"://[^/@]*+(?!@)|@[\w.-]+[:/]|(?<![A-Za-z])(?:[A-Z]?[a-z]{4,15}|[A-Z]{5,15})(?![A-Za-z])")
+
+
+def exact_forms(secret: str) -> set[str]:
+    """The secret, and its common escaped and encoded forms."""
+    raw, in_json = secret.encode(errors="replace"), json.dumps(secret)[1:-1]
+    escaped = {in_json, in_json.replace("/", "\\/"), repr(secret)[1:-1], repr(raw)[2:-1]}
+    encoded = {base64.b64encode(raw).decode().rstrip("="), quote(raw), quote(raw, safe=""), quote_plus(raw)}
+    return {secret, *escaped, *encoded}
 
 
 class SecretSearch:
@@ -31,9 +39,7 @@ class SecretSearch:
 
     def _add(self, secret: str) -> None:
         raw = secret.encode(errors="replace")
-        self._exact |= {secret, json.dumps(secret)[1:-1], repr(secret)[1:-1], repr(raw)[2:-1]}
-        self._exact |= {json.dumps(secret)[1:-1].replace("/", "\\/"), base64.b64encode(raw).decode().rstrip("=")}
-        self._exact |= {quote(raw), quote(raw, safe=""), quote_plus(raw)}
+        self._exact |= exact_forms(secret)
         for whole in map(_skeleton, (secret, _without_escapes(secret), raw.hex())):
             if len(whole) >= (_PHRASE_MIN if whole.isalpha() or whole.isdigit() else _MIXED_MIN):
                 self._skeletons.add(whole)

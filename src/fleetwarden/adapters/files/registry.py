@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 import msgspec
@@ -36,7 +36,7 @@ def load_fleet(
 
 
 class EnvFiles:
-    """Replaces the paths of a substrate block's `env_file` with their variables. `documents` records what was read."""
+    """Maps each path of a substrate block's `env_file` to its variables. `documents` records what was read."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -54,11 +54,10 @@ class EnvFiles:
     def _variables(self, node: Node) -> Node:
         paths = node.items() if node.is_list else (node,)
         try:
-            pairs = {key.value: (key, value) for path in paths for key, value in self._read(path)}
+            return _mapping((path, _mapping(self._read(path))) for path in paths)
         except Misconfigured as error:
             self._problems += [problem for problem in error.problems if problem not in self._problems]
-            pairs = {}
-        return Node(tuple(pairs.values()), node.file, node.line, mapping=True)
+            return _mapping(())
 
     def _read(self, path: Node) -> Iterator[tuple[Node, Node]]:
         name = path.text
@@ -74,6 +73,10 @@ class EnvFiles:
             raise Misconfigured(f"{name} is invalid", problems)
         for item in assignments:
             yield located(item.name, name, item.line), located(item.value, name, item.line)
+
+
+def _mapping(pairs: Iterable[tuple[Node, Node]]) -> Node:
+    return Node(tuple(pairs), "", 0, mapping=True)
 
 
 def _unreadable(node: Node, reason: str) -> Misconfigured:

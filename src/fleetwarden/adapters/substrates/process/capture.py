@@ -47,7 +47,8 @@ class ProcessEvidence:
         self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
         written, cut = self._lines(service, slot.index, lines_max)
-        lines, more = redacted_tail(written, variables, lines_max, bytes_max)
+        earlier = self._secrets.earlier_in(service.name, written, variables)
+        lines, more = redacted_tail(written, {**variables, **earlier}, lines_max, bytes_max)
         record, leader = slot.own_record, slot.leader
         pid = leader.pid if leader is not None else (record.pid or None if record is not None else None)
         return InstanceEvidence(

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 import msgspec
 import psutil
 
+from fleetwarden.adapters.substrates.process.env_files import CurrentEnvFiles
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.proc import Marker, stat_of
 from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
@@ -61,11 +62,12 @@ class Launcher:
         self._spawner = spawner
         self._logs = logs
         self._environment = environment
+        self._env_files = CurrentEnvFiles(supervisor.clock)
 
     def check(self, service: Service, index: int, folders: Mapping[str, str]) -> None:
         """Raise Refused (`spawn_failed`) if the spawn is certain to fail. Changes nothing."""
         try:
-            preflight(self._order(service, index, folders, key=""))
+            preflight(self._order(self._env_files.applied_to(service), index, folders, key=""))
         except Refused as error:
             raise Refused(f"{service.name}#{index}: {error.message}", code=error.code) from error
 
@@ -86,6 +88,7 @@ class Launcher:
         spawned.
         """
         name = f"{service.name}#{index}"
+        service = self._env_files.applied_to(service)
         spec, order = service.process, self._order(service, index, folders, key, port)
         assert spec is not None
         supervisor, cwd = self._supervisor, fill(spec.cwd, placeholder_values(service, spec, index, port))
@@ -102,8 +105,7 @@ class Launcher:
             port=port,
             boot=supervisor.boot,
         )
-        self._secrets.read_files(service.name, order.cwd, order.environment)
-        self._secrets.note_env_file(service)
+        self._secrets.note_start(service, order)
         with supervisor.spawning(service.name, index):
             if port is not None and (holder := _holder(port)) is not None:
                 refused = Refused(f"{name}: port {port} is in use by {holder}", code="port_in_use")

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.commands import Placeholders, read_command
 from fleetwarden.adapters.substrates.health.parser import PORT_MAX, read_health
 from fleetwarden.adapters.substrates.placeholders import KNOWN, escape, placeholders
-from fleetwarden.domain.fleet import HealthKind, ProcessSpec, Upstream, VersionSpec
+from fleetwarden.domain.fleet import EnvFileSource, HealthKind, ProcessSpec, Upstream, VersionSpec
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole, word
 from fleetwarden.domain.registry.substrates import read_host
@@ -24,6 +24,7 @@ from fleetwarden.domain.registry.substrates import read_host
 __all__ = [
     "STOP_GRACE_S_MAX",
     "VERSIONS_MAX",
+    "read_env_file",
     "read_process",
     "read_versions",
 ]
@@ -127,7 +128,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         missing = [name for name, spec in versions.items() if not spec.command]
         findings.problem(node, "process: command is missing" + (f" (version {missing[0]} has none)" if missing else ""))
     cwd = _cwd(findings, keys.get("cwd"), folder, filled)
-    from_files, env = _env_file(findings, keys.get("env_file")), _env(findings, keys.get("env"), filled)
+    from_files, env = read_env_file(findings, keys.get("env_file")), _env(findings, keys.get("env"), filled)
     pinned = _pin_env_file(findings, keys.get("pin_env_file"))
     host = read_host(findings, keys.get("host"))
     health = read_health(findings, keys.get("health"), filled)
@@ -140,6 +141,8 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         findings.problem(keys["upstream"], "upstream lists the ports of ready replicas: declare port and health too")
     if len(findings.problems) > before or command is None or grace is None:
         return None
+    files = keys["env_file"].pairs() if "env_file" in keys and not pinned else ()
+    paths = tuple(posixpath.join(folder, path.text) for path, _ in files)
     return ProcessSpec(
         command=command,
         port=port,
@@ -147,6 +150,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         env=from_files | env if pinned else env,
         env_file={name: value for name, value in from_files.items() if name not in env},
         pin_env_file=pinned,
+        env_file_source=EnvFileSource(paths=paths, overridden=tuple(env)) if paths else None,
         host=host,
         health=health,
         stop_grace_s=grace,
@@ -172,14 +176,16 @@ def _upstream(findings: Findings, node: Node, folder: str) -> Upstream | None:
     return replace(upstream, reload=reload or ())
 
 
-def _env_file(findings: Findings, node: Node | None) -> dict[str, str]:
-    """Variables that the file reader has put in place of `env_file`'s paths. They contain no placeholders."""
+def read_env_file(findings: Findings, node: Node | None) -> dict[str, str]:
+    """The variables that the file reader has added to each path of `env_file`. They contain no placeholders."""
     if node is None:
         return {}
-    if not node.mapping:
+    if not node.mapping or not all(variables.mapping for _, variables in node.pairs()):
         findings.problem(node, "env_file: only a fleet.yml in a configuration folder can refer to files; use env")
         return {}
-    return {name: escape(value) for name, value in _env(findings, node, None).items()}
+    last = {key.value: (key, value) for _, variables in node.pairs() for key, value in variables.pairs()}
+    merged = replace(node, value=tuple(last.values()))
+    return {name: escape(value) for name, value in _env(findings, merged, None).items()}
 
 
 def _pin_env_file(findings: Findings, node: Node | None) -> bool | None:

@@ -9,10 +9,19 @@ from threading import Lock
 
 from fleetwarden.adapters.substrates.placeholders import expand
 from fleetwarden.adapters.substrates.process.inventory import Inventory
+from fleetwarden.adapters.substrates.process.proc import MARKER_VARIABLE
 from fleetwarden.adapters.substrates.process.revisions import stored_in
+from fleetwarden.adapters.substrates.process.secret_digests import SecretDigests
 from fleetwarden.adapters.substrates.process.slots import LaunchSpec
+from fleetwarden.adapters.substrates.process.spawning import SpawnOrder
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.secret_values import FILE_BYTES_MAX, argument_variables, file_variables, files_named_in
+from fleetwarden.domain.secret_values import (
+    FILE_BYTES_MAX,
+    argument_variables,
+    file_variables,
+    files_named_in,
+    secret_values,
+)
 
 __all__ = ["ProcessSecrets"]
 
@@ -20,15 +29,30 @@ CONTENTS_MAX = 128  # of one service's files
 
 
 class ProcessSecrets:
-    """A log outlives an edit, so earlier values count too. Those of files are kept in memory only."""
+    """A log outlives an edit, so earlier values count too. Those of files are stored only as digests."""
 
-    def __init__(self, inherited: Mapping[str, str]) -> None:
+    def __init__(self, inherited: Mapping[str, str], digests: SecretDigests) -> None:
+        self._digests = digests
         self._inherited = inherited
         self._lock = Lock()
         self._unpinned: dict[str, list[tuple[str, str]]] = {}  # by service: variables that no revision stores
         self._contents: dict[str, list[tuple[str, bytes]]] = {}  # by service, the newest first
 
-    def read_files(self, service: str, cwd: str, environment: Mapping[str, str]) -> None:
+    def note_start(self, service: Service, order: SpawnOrder) -> None:
+        self._note_env_file(service)
+        sources = [
+            {name: value for name, value in order.environment.items() if name != MARKER_VARIABLE},
+            argument_variables(order.argv),
+            *(file_variables(*file) for file in self._read_files(service.name, order.cwd, order.environment)),
+        ]
+        self._digests.add(service.name, {secret for source in sources for secret in secret_values(source)})
+
+    def earlier_in(self, service: str, lines: Sequence[str], variables: Mapping[str, str]) -> dict[str, str]:
+        """The secrets of earlier starts that these lines contain, as further variables."""
+        found = self._digests.found_in(service, lines, secret_values(variables))
+        return {f"earlier {number}/secret": value for number, value in enumerate(found)}
+
+    def _read_files(self, service: str, cwd: str, environment: Mapping[str, str]) -> list[tuple[str, bytes]]:
         found = []
         for path, name in files_named_in(environment).items():
             with suppress(OSError, ValueError):
@@ -38,8 +62,9 @@ class ProcessSecrets:
                         found.append((name, opened.read(FILE_BYTES_MAX)))
         with self._lock:
             self._contents[service] = list(dict.fromkeys([*found, *self._contents.get(service, ())]))[:CONTENTS_MAX]
+        return found
 
-    def note_env_file(self, service: Service) -> None:
+    def _note_env_file(self, service: Service) -> None:
         spec = service.process
         if spec is not None and not spec.pin_env_file:
             with self._lock:
@@ -52,11 +77,11 @@ class ProcessSecrets:
         launches = [(revision.version, each.launched) for revision, each in stored_in(inventory).items()]
         if spec := service.process:
             launches.append((service.version, LaunchSpec(spec.command, spec.cwd, spec.variables, spec.port)))
-        self.note_env_file(service)
+        self._note_env_file(service)
         sources = [self._inherited, *({name: value} for name, value in self._unpinned.get(service.name, ()))]
         for version, launch in launches:
             for cwd, environment in _filled(launch, version, inventory):
-                self.read_files(service.name, cwd, {**self._inherited, **environment})
+                self._read_files(service.name, cwd, {**self._inherited, **environment})
                 sources.append(environment)
             sources.append(argument_variables(launch.command))
         if spec:

@@ -17,6 +17,7 @@ from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
+from fleetwarden.adapters.substrates.process.secret_digests import SecretDigests
 from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.signalling import PosixSignaller, Signaller
 from fleetwarden.adapters.substrates.process.spawning import PosixSpawner, Spawner, child_environment
@@ -72,7 +73,7 @@ class ProcessSubstrate:
         self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max, upstreams=self._upstreams)
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
         self._console_usage = ProcessUsage(self.supervisor, self.observer.starting)
-        secrets = ProcessSecrets(public)
+        secrets = ProcessSecrets(public, SecretDigests(data / "secret-digests"))
         self.evidence = ProcessEvidence(self.supervisor, self.logs, secrets)
         launcher = Launcher(self.supervisor, spawner or PosixSpawner(), self.logs, inherited, secrets)
         terminator = Terminator(self.supervisor, signaller or PosixSignaller())
