@@ -31,6 +31,9 @@ def test_implied_kinds_and_freezes_count_and_a_missing_plane_is_named(world):
     assert world.json("policy", "explain", "deploy", "web", "--param", "version=9")["code"] == "refused"
     assert world.run("freeze", "on", "--kind", "restart").code == 0
     assert "frozen by admin" in explain(world, "restart", "web")
+    refused = world.run("policy", "explain", "restart", "web", "--token", "wrong" * 4)
+    assert (refused.code != 0, refused.out) == (True, "")
+    assert "does not know this token" in " ".join(refused.err.split())
     assert "Files only" in explain(world, "restart", "web", "--policy", "fleet/policy.yml")
     assert len(world.ask("/decisions")["items"]) == decided
     assert to_zero["reason"] == json.loads(world.run("scale", "web", "0", "--json").out)["reason"]

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
+from fleetwarden.cli.client import Unreachable
 from fleetwarden.cli.commands.changes.action import SHORT
 from fleetwarden.cli.context import Call
 from fleetwarden.cli.invocation import from_here
@@ -171,11 +172,11 @@ def _params(given: list[str]) -> dict[str, Any]:
 
 
 def _overrides(call: Call) -> list[dict[str, Any]] | None:
-    """The local plane's runtime overrides, or None if no plane responds."""
+    """The local plane's runtime overrides, or None if no plane responds. An error response is raised."""
     try:
-        client = call.remote()
+        client = call.remote_if_ready()
         found = None if client is None else client.get("/policy").get("overrides", [])
-    except FleetError:
+    except Unreachable:
         return None
     if found is None:
         return None
