@@ -64,6 +64,7 @@ _FIELD = re.compile(
     r"""(?<![\w.-])([\w.-]{1,128})["']?\s{0,64}[=:]\s{0,64}(?:"([^"]*)"|'([^']*)'|(?!//\w+[.:/@])([^\s;&,]+))"""
 )
 _SETTING = re.compile(r"""([\w.-]++)[\s:=]++([^"'].*)|<([\w.-]++)[^>]*+>([^<]+)<.*""")  # a line without quotes
+_PASSWORD_DIRECTIVE = re.compile(r"(?i)[\w.-]*(?:pass|password|masterauth)")
 _ITEM = re.compile(r"""[^\s,;:"'\[\]{}<>()@/|=]{8,}""")
 _LONG_RUN = re.compile(r"[A-Za-z0-9+]{16}")  # a key in base64 may begin like a path
 _PART = re.compile(r"[A-Za-z0-9_+-]{12,}")
@@ -203,7 +204,9 @@ def _values_in(line: str) -> Iterator[tuple[str, str]]:
     if " " not in line and (line.endswith("=") or not fields):
         yield "", line
     if (setting := _SETTING.fullmatch(line)) and is_secret_name(key := setting[1] or setting[3]):
-        yield key, setting[2] or setting[4]
+        yield key, (value := setting[2] or setting[4])
+        if _PASSWORD_DIRECTIVE.fullmatch(key):  # a program may quote its words one by one
+            yield key, value.partition(" ")[0]
     yield from (("", item) for item in _ITEM.findall(_FIELD.sub(" ", line)) if not _is_identifiers(item))
 
 

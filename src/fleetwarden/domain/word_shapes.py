@@ -61,7 +61,7 @@ _PART_MIN = 2.7  # the mean length of the parts of a name such as `getUserById`
 _FAMILIAR = re.compile(
     r"api|app|bin|dev|etc|key|lib|log|opt|run|src|srv|tmp|usr|var|www|https?|json|ya?ml|sha256|amazonaws|github"
     r"|postgre(?:s|sql)?|sql(?:ite|alchemy)?|pgbouncer|pgvector?|psycopg|mysql(?:d|dump)?|(?:maria|mongo|influx)db"
-    r"|rabbitmq|replicaof|nginx|keycloak|web(?:hooks?|authn)|keywords?"
+    r"|rabbitmq|replicaof|allkeys|nginx|keycloak|web(?:hooks?|authn)|keywords?"
 )
 _CHUNK = re.compile(r"\*\*\*|(?:(?!\*\*\*)[!-~])+")  # other scripts and earlier masks divide a line as spaces do
 _TOKEN = re.compile(
@@ -78,6 +78,12 @@ _SHORT_WORD = re.compile(r"(?:[A-Z]?[a-z]{1,6}|[a-z]{7}|[A-Z]{1,7})\d{0,3}")
 # Error codes such as `HY000` and `42P01`, and names such as `k8s`.
 _CODE = re.compile(r"[A-Z]{1,3}\d{3,5}|\d\d[A-Z]\d\d|0x[0-9a-f]{1,4}|[a-z]\d\d?[a-z]|utf8mb\d")
 _RARE_PUNCTUATION = re.compile(r"[!#$%&*+?@^~|\\<>;`]")
+# A password that a person chose looks like text. Each pattern finds one by its digits or by the key before it.
+_CHOSEN_PASSWORDS = (
+    re.compile(r"""(?i)(\b(?:requirepass|masterauth) ["']?)[^\s"']{6,}"""),
+    re.compile(r"""(?i)((?:password|passwd|passphrase|secret|token) ["']?)(?=[a-z]{3}[^\s"']{0,64}\d)[^\s"']{6,}"""),
+    re.compile(r"""(^|[\s"'=(])(?!postgres|python|mariadb)[A-Za-z][a-z]{5,}\d{2,}[!?#$]*(?=[,.:;]?(?:[\s"')]|$))"""),
+)
 _PUNCTUATED_MIN = 5  # characters of a stretch with rare punctuation
 _MIXED_MAX = 2  # tokens with both letters and digits in one stretch
 
@@ -86,6 +92,8 @@ def mask_by_shape(line: str, mask: str, harmless: Collection[str] = ()) -> str:
     """Replace what does not look like text. `harmless` are names and ids that stay as they are."""
     names = sorted((name for name in harmless if len(name) >= _ANCHOR_MIN and name in line), key=len, reverse=True)
     if not names:
+        for pattern in _CHOSEN_PASSWORDS:
+            line = pattern.sub(lambda found: found[1] + mask, line)
         return _CHUNK.sub(lambda chunk: _masked(chunk[0], mask), line)
     parts = re.split(rf"(?<![A-Za-z0-9])({'|'.join(map(re.escape, names))})(?![A-Za-z0-9])", line)
     return "".join(part if place % 2 else mask_by_shape(part, mask) for place, part in enumerate(parts))

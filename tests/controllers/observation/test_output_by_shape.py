@@ -111,3 +111,23 @@ def test_only_a_decision_reads_the_unmasked_output():
     captures = collector(lines=("connect to ***: connection refused",), unmasked=(line,))
     assert captures.lines_of(WEB, frozenset("0")) == [line]
     assert "x7k2q9zt" not in json.dumps([captures.of_replica(WEB, "0"), captures.last_lines(WEB)])
+
+
+@pytest.mark.parametrize(
+    ("line", "password"),
+    [
+        (">>> 'requirepass correcthorse extra'", "correcthorse"),
+        ('wrong password "hunter2" for shop', "hunter2"),
+        ("cannot parse line 2 near tigerlily42.", "tigerlily42"),
+        ("login as shop with Winter2026! failed", "Winter2026!"),
+    ],
+)
+def test_a_password_that_a_person_chose_is_masked(line, password):
+    assert kept(line) == [line.replace(password, "***")]
+
+
+@pytest.mark.parametrize(
+    "line", [">>> 'maxmemory-policy allkeys-lruu'", "token expired at server01.internal", "no role on postgres16"]
+)
+def test_a_misspelt_setting_and_a_numbered_host_stay_readable(line):
+    assert kept(line) == [line]

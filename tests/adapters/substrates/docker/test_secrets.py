@@ -67,6 +67,22 @@ def test_the_passwords_of_a_mounted_file_and_a_health_check_are_masked(bench, ri
     assert bench.see(service).instances[0].detail.endswith("production: ping -uroot -p*** failed, ***")
 
 
+@pytest.mark.parametrize("on_host", [True, False])
+def test_the_settings_in_a_mounted_folder_are_masked_but_not_its_code(bench, rig, tmp_path, monkeypatch, on_host):
+    if not on_host:
+        monkeypatch.setattr(secrets, "settings_here", lambda _: {})
+    (folder := tmp_path / "conf" / "users").mkdir(parents=True)
+    (folder / "redis.conf").write_text("port 6379\nrequirepass orchard extra\n")
+    (folder / "main.py").write_text("import os\npassword = read_password\n")
+    command = [
+        "sh",
+        "-c",
+        "cd /etc/redis/users; echo near $$(cut -d' ' -f2 redis.conf) $$(cut -d' ' -f3 main.py); sleep 600",
+    ]
+    rig.compose("web", replicas=1, probe=False, command=command, volumes=[f"{folder.parent}:/etc/redis:ro"])
+    assert output(bench, bench.service()) == ["near 6379 *** read_password"]
+
+
 def test_the_output_of_a_swarm_service_with_secrets_needs_a_label(bench, rig):
     rig.docker("secret", "create", "login", "-", stdin="u7Hq2LmX9p")
     try:

@@ -25,6 +25,12 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import (
 )
 from fleetwarden.adapters.substrates.docker.compose.copied_files import SECRETS
 from fleetwarden.adapters.substrates.docker.labels import PRE_UPDATE
+from fleetwarden.adapters.substrates.docker.observation.settings_folders import (
+    FOLDER_BYTES_MAX,
+    SETTINGS_FOLDER,
+    settings_here,
+    settings_in_archive,
+)
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read_here
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import creatable_folders, may_copy_out
@@ -46,7 +52,7 @@ __all__ = ["container_variables", "task_variables"]
 ARCHIVE_BYTES_MAX = 1 << 20
 LINKS_MAX = 3
 _SECRET_PATH = re.compile(r"(?i)(?<![a-z])(?:secret|password|credential|token)s?(?![a-z])[^/]*(?:/[^/]+)?$|\.env$")
-_FILE_PATH = re.compile(r"(?:\.(?!sock$|d$)\w+|file|/config)$")  # spares a read of most folders
+_FILE_PATH = re.compile(r"(?:\.(?!sock$|d$)\w+|file|/config)$")  # spares a request for most folders
 
 
 class _Mount(NamedTuple):
@@ -122,38 +128,41 @@ def _hooks(container: Container, declared: Declared) -> list[Sequence[str]]:
 def _mounted_settings(
     engine: Engine, container: Container, body: Json, secret_files: Collection[str], *, fresh: bool
 ) -> dict[str, str]:
-    """The values of the other files that are mounted singly. One that cannot be read is left to the rule by shape."""
-    bound = (each for each in body.get("Mounts") or () if each["Type"] == "bind")
-    sources = {each["Destination"]: each.get("Source", "") for each in bound if _FILE_PATH.search(each["Destination"])}
+    """The values of the other mounted files and folders. One that cannot be read is left to the rule by shape."""
+    sources = {
+        each["Destination"]: each.get("Source", "")
+        for each in body.get("Mounts") or ()
+        if each["Type"] == "bind" or (each["Type"] == "volume" and SETTINGS_FOLDER.search(each["Destination"]))
+    }
     variables: dict[str, str] = {}
     for path in sorted(sources.keys() - secret_files)[:FILES_MAX]:
         # A read through the engine creates the missing source of any mount, which must not happen to a data folder.
-        by_engine = (engine.acting or engine.is_podman) and not creatable_folders(engine, container)
-        mount = _Mount(container.id, path, sources[path], by_engine)
+        may_ask = (engine.acting or engine.is_podman) and not creatable_folders(engine, container)
+        is_settings = bool(_FILE_PATH.search(path) or SETTINGS_FOLDER.search(path))
+        mount = _Mount(container.id, path, sources[path], by_engine=may_ask and is_settings)
         first = _first_read_mounted(engine, container.started_at, mount)
-        now = _read_mounted(engine, mount) if fresh and first else b""
-        for when, content in (("", first), ("now", now)):
-            variables |= {f"{when}{mount.path}/{key}": value for key, value in settings_variables(content).items()}
+        now = _read_mounted(engine, mount) if fresh and first else {}
+        for when, found in (("", first), ("now", now)):
+            variables |= {f"{when}{mount.path}/{key}": value for key, value in found.items()}
     return variables
 
 
 @lru_cache(maxsize=512)
-def _first_read_mounted(engine: Engine, _run: Micros, mount: _Mount) -> bytes:
+def _first_read_mounted(engine: Engine, _run: Micros, mount: _Mount) -> Mapping[str, str]:
     return _read_mounted(engine, mount)
 
 
-def _read_mounted(engine: Engine, mount: _Mount) -> bytes:
-    content = read_here(mount.source, FILE_BYTES_MAX + 1) if engine.address.startswith("unix:") else b""
-    if content or not mount.by_engine:
-        return content
-    with suppress(EngineError, tarfile.TarError):
-        engine.require_sources(mount.container_id)
-        start = engine.read_start(f"/containers/{mount.container_id}/archive", 2 * FILE_BYTES_MAX, path=mount.path)
-        with tarfile.open(fileobj=io.BytesIO(start), mode="r:") as archive:
-            member = archive.next()
-            if member and member.isfile() and (file := archive.extractfile(member)):
-                return file.read()
-    return b""
+def _read_mounted(engine: Engine, mount: _Mount) -> dict[str, str]:
+    files: dict[str, bytes] = {}
+    if engine.address.startswith("unix:") and mount.source:
+        content = read_here(mount.source, FILE_BYTES_MAX + 1)
+        files = {"": content} if content else settings_here(mount.source)
+    if not files and mount.by_engine:
+        with suppress(EngineError):
+            engine.require_sources(mount.container_id)
+            start = engine.read_start(f"/containers/{mount.container_id}/archive", FOLDER_BYTES_MAX, path=mount.path)
+            files = settings_in_archive(start)
+    return {f"{name}/{key}": value for name, each in files.items() for key, value in settings_variables(each).items()}
 
 
 def _may_have_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
@@ -9,7 +10,17 @@ from typing import NamedTuple
 
 from fleetwarden.domain.identifiers import Micros
 
-__all__ = ["File", "Listing", "exist_here", "is_same", "list_command", "list_here", "parse_listing", "read_here"]
+__all__ = [
+    "File",
+    "Listing",
+    "exist_here",
+    "is_same",
+    "list_command",
+    "list_here",
+    "parse_listing",
+    "read_here",
+    "small_files_here",
+]
 
 _TIMEOUT_S = 5
 # ext4, XFS, Btrfs, ZFS, F2FS, NFS and tmpfs. Others may renumber their inodes at each mount.
@@ -23,6 +34,13 @@ _SCRIPT = """exec 2>/dev/null; set -f; wanted=$1; shift; IFS='
 cd "$0" && [ -r . ] && stat -fc %t . || exit
 first=$(for depth in 1 2 3 99; do find . -maxdepth $depth "$@" ! -type d -print | head -n 40; done)
 stat -c '%i %W %s %Y %y %n' -- $wanted $first $(find . -maxdepth 0 | head -n 1)"""
+
+# Only the first entries down to each level are examined. A read in procfs or sysfs may have effects.
+_SMALL_FILES_SCRIPT = """cd "$0" && kind=$(stat -fc %t .) || exit
+case $kind in 9fa0 | 62656572 | "$2") exit ;; esac
+for depth in $(seq "$1"); do find . -xdev -maxdepth $depth -name .git -prune -o -print | head -n 500; done |
+  tr '\\n' '\\0' | xargs -0 stat -c '%d %F %s %n'"""
+_REGULAR_FILE = re.compile(r"^(\d+) regular file (\d+) \./(.+)$", re.MULTILINE)
 
 
 class File(NamedTuple):
@@ -70,6 +88,14 @@ def read_here(path: str, bytes_max: int) -> bytes:
     script = '[ -f "$0" ] && stat -fc %t "$0" && exec head -c "$1" "$0"'
     kind, _, content = _run(("sh", "-c", script, path, str(bytes_max))).partition(b"\n")
     return b"" if kind == _OVERLAY.encode() else content
+
+
+def small_files_here(folder: str, depth: int, bytes_max: int) -> list[str]:
+    """Relative paths, those near the top first, if the plane has the folder at the same path."""
+    listed = os.fsdecode(_run(("sh", "-c", _SMALL_FILES_SCRIPT, folder, str(depth), _OVERLAY)))
+    own_device = listed.partition(" ")[0]
+    files = _REGULAR_FILE.findall(listed)
+    return list(dict.fromkeys(name for device, size, name in files if device == own_device and int(size) <= bytes_max))
 
 
 def exist_here(paths: Sequence[str]) -> bool:
