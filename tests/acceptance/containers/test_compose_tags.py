@@ -54,7 +54,7 @@ def test_the_file_follows_an_update_and_the_automatic_rollback_of_the_next(world
     update(world, registry, "1.1.0", "1.1.0")
     await_states(world, "current")
     assert (file.read_text(), compose_up_changes_nothing()) == (updated, True)
-    update(world, registry, "1.2.0", "1.2.0", command="sleep 5; exit 3")
+    update(world, registry, "1.2.0", "1.2.0", command="httpd -p 8080; sleep 8; exit 3")
     wait_for(lambda: finished(world, "rollback_service") == ["succeeded"], lambda: world.run("status").out)
     assert f"wrote {registry.shop}:1.2.0" in str(world.ask("/executions"))
     assert (file.read_text(), compose_up_changes_nothing()) == (updated, True)

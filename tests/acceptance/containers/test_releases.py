@@ -64,7 +64,12 @@ def test_a_deploy_warns_that_compose_up_would_undo_it_and_that_is_recorded(world
 def test_a_release_that_its_restart_policy_keeps_reviving_is_rolled_back(world, rig, tmp_path):
     up(rig, tmp_path, {"restart": "always", "scale": 2})
     manage(world)
-    propose(world, "deploy", "--version", rig.build("localhost/crashes:1", 'CMD ["sh", "-c", "sleep 14; exit 1"]'))
+    propose(
+        world,
+        "deploy",
+        "--version",
+        rig.build("localhost/crashes:1", 'CMD ["sh", "-c", "httpd -p 8080; sleep 14; exit 1"]'),
+    )
     eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
     assert [rig.version(name) for name in rig.names()] == ["1", "1"]
 

@@ -373,7 +373,7 @@ def test_a_late_exit_without_a_restart_policy_is_rolled_back_and_is_no_job(world
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web, "other": other}}))
     rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
     manage(world, watch=WATCH | {"window_s": 60})
-    update(world, registry, "2", command=f"sleep 8; exit {code}")
+    update(world, registry, "2", command=f"httpd -p 8080; sleep 8; exit {code}")
     eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
     assert rig.version("shop-web-1") == "1"
 

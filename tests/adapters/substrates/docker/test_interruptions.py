@@ -94,7 +94,7 @@ def test_a_reboot_between_the_stop_and_the_start_of_a_deploy_restores_the_servic
     rig.docker("exec", "web-web-1", "touch", "/own/data")
     monkeypatch.setattr(stepper._Steps, "_start", die)
     with pytest.raises(SystemExit):
-        bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE)
+        bench.act(Kind.DEPLOY, bench.service(rollout={"snapshot": "off"}), version=NEXT_IMAGE)
     bench.close()
     assert rig.docker("ps", "--format={{.Image}}") == ""
     rig.script("stop-engine")
