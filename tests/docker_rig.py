@@ -186,9 +186,10 @@ class Rig:
         names = self.docker("ps", "--all", "--format={{.Names}}").split()
         return sorted(name for name in names if not name.startswith(("fleetwarden-probe-", "fleetwarden-remove-")))
 
-    def volumes(self):
+    def volumes(self, *, snapshots=False):
         """Without the one that has the files of all snapshots."""
-        return sorted(set(self.docker("volume", "ls", "--quiet").split()) - {"fleetwarden-snapshots"})
+        names = set(self.docker("volume", "ls", "--quiet").split()) - {"fleetwarden-snapshots"}
+        return sorted(each for each in names if snapshots or not each.startswith("fleetwarden-snapshot-"))
 
     def version(self, name):
         return self._output_of(name, "echo $VERSION")

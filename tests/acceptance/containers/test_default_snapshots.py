@@ -141,6 +141,14 @@ def test_an_incident_after_the_watch_offers_the_way_back_with_the_data(world, ri
     assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
 
 
+def test_a_server_under_a_shell_without_exec_gets_the_stop_signal(rig, notes):
+    server = "trap 'echo saved >/data/saved; exit 0' TERM; sleep 999 & wait"
+    notes.up(None, command=f'echo 1 >/tmp/index.html; httpd -p 8080 -h /tmp; sh -c "{server}"; echo ended', grace=None)
+    notes.push(SERVES)
+    assert notes.ended("deploy") == ["succeeded"]
+    assert notes.on_data("cat /data/1/saved", notes.copies()[0]["volume"]) == "saved"
+
+
 @pytest.mark.deep
 def test_a_server_is_not_killed_while_it_saves(rig, notes):
     saves = "for row in $(seq 75); do echo $row >>/data/saved; sync; sleep 1; done; exit 0"

@@ -170,7 +170,7 @@ def test_writes_of_an_old_replica_that_somebody_has_started_are_not_set_aside(wo
 
 def with_held_restores(rig, **rollout):
     """The entry of shop-web, whose restores end once their volume has the file `go`."""
-    hold = "for task; do :; done; test $task != restore || until ls /fleetwarden/store/*/go; do sleep 0.2; done"
+    hold = 'for task; do :; done; test "$task" != restore || until ls /fleetwarden/store/*/go; do sleep 0.2; done'
     install = f"""printf '%s\\n' '#!/bin/sh' '/usr/local/bin/python3 "$@" || exit' '{hold}' >/bin/python3"""
     steps = (f"FROM {rig.helper_image()}", f"COPY --from={IMAGE} /bin /bin", "ENV PATH=/bin")
     image = rig.build("localhost/held-copier", "\n".join((*steps, f"RUN {install}; chmod +x /bin/python3")))
@@ -442,7 +442,7 @@ def test_a_snapshot_that_cannot_be_made_holds_the_update_before_anything_stops(w
     started = rig.started("shop-web-1")
     notes.push(SERVES)
     await_states(world, "held")
-    assert reason in str(world.ask("/updates"))
+    assert (reason in str(world.ask("/updates")), notes.copies()) == (True, [])
     assert (rig.started("shop-web-1"), rig.volumes(), world.ask("/quarantines")["items"]) == (
         started,
         ["shop_data"],

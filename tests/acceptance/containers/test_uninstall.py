@@ -27,11 +27,14 @@ def test_unique_writes_stay_until_they_are_named(world, rig, notes):
     assert world.run("down").code == 0
     rig.docker("volume", "rm", orphan["volume"])
     rig.docker("volume", "create", "fleetwarden-snapshot-of-a-user")
-    started, volumes = rig.started("shop-web-1"), rig.volumes()
+    started, volumes = rig.started("shop-web-1"), rig.volumes(snapshots=True)
     own_tags = {each for each in tags(rig) if "localhost/fleetwarden-" not in each}
 
-    assert (world.shell("fleetwarden uninstall </dev/null").code, rig.volumes()) == (1, volumes)
-    assert (world.run("uninstall", "--yes", "--remove-snapshot=wrong").code != 0, rig.volumes()) == (True, volumes)
+    assert (world.shell("fleetwarden uninstall </dev/null").code, rig.volumes(snapshots=True)) == (1, volumes)
+    assert (world.run("uninstall", "--yes", "--remove-snapshot=wrong").code != 0, rig.volumes(snapshots=True)) == (
+        True,
+        volumes,
+    )
 
     done = world.json("uninstall", "--yes")
     kept = {each["name"] for each in done["items"] if each["kind"] == "snapshot" and each["kept_because"]}
@@ -40,7 +43,7 @@ def test_unique_writes_stay_until_they_are_named(world, rig, notes):
         == {aside["id"], taken["id"], orphan["id"]}
         == set(notes.on_data("ls /data", "fleetwarden-snapshots").split())
     )
-    assert set(volumes) - set(rig.volumes()) == {ordinary["volume"]}
+    assert set(volumes) - set(rig.volumes(snapshots=True)) == {ordinary["volume"]}
     assert notes.on_data("cat /data/1/db/rows", aside["volume"]) == "new"
     assert notes.on_data("cat /data/1/db/rows", taken["volume"]).split() == ["1", "2", "3"]
     assert any("fleetwarden-rollback:shop-web" in each for each in tags(rig))

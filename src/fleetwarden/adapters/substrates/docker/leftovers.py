@@ -63,7 +63,7 @@ class Leftovers:
         """
         containers = self._containers()
         _require_no_update(containers)
-        copies = self._copies()
+        copies = self._copies(containers)
         if unknown := sorted(set(named) - {each.id for each in copies}):
             raise NotFound(f"the engine has no snapshot {', '.join(unknown)}", hint="nothing was removed")
         kept = [each for each in copies if each.is_unique and each.id not in named]
@@ -110,9 +110,17 @@ class Leftovers:
 
     # Copies
 
-    def _copies(self) -> list[_Copy]:
+    def _copies(self, containers: Sequence[Json]) -> list[_Copy]:
+        """The latest copy of a workload without a container is unique, since a prune may have taken its data too."""
+        specs = (labels.specs_of(_name(each), each["Config"].get("Labels") or {}) for each in containers)
+        existing = {spec.selector for found in specs for spec in found}
         found = [
-            _Copy(each.id, selector, each, self._is_unique(selector, each))
+            _Copy(
+                each.id,
+                selector,
+                each,
+                self._is_unique(selector, each) or (selector not in existing and each is own[0]),
+            )
             for selector, own in sorted(snapshot_volumes.all_snapshots(self._engine).items())
             for each in own
         ]

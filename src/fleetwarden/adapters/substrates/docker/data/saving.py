@@ -14,28 +14,45 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
 __all__ = ["stop_once_saved"]
 
+FORWARD_S = 2.0  # most servers have ended by then, and need no helper
 QUIET_S = 10.0  # a container that has written nothing for this long is not saving
 
 
 def stop_once_saved(operation: Operation, container: Container) -> None:
-    """Without a declared stop timeout, wait for as long as the container writes, up to the start allowance."""
+    """Stop a container, and see that its server gets the signal.
+
+    Without a declared stop timeout, wait for as long as the container writes, up to the start allowance.
+    """
     allowance_s = int(operation.call.service.rollout.start_allowance_s)
-    limit_s = container.release_timeout_s
-    if not (container.serving and container.stop_timeout_s < limit_s < allowance_s):
-        operation.end_run(container, ExitCause.INTERRUPTED)
-        return
+    is_patient = container.serving and container.stop_timeout_s < container.release_timeout_s < allowance_s
     ended = Event()
-    Thread(target=_kill_once_idle, args=(operation, container, ended), name="docker-stop", daemon=True).start()
+
+    def accompany() -> None:
+        if not ended.wait(FORWARD_S):
+            _forward_signal(operation, container)
+        if is_patient and not ended.wait(container.release_timeout_s - FORWARD_S - QUIET_S):
+            _kill_once_idle(operation, container, ended)
+
+    Thread(target=accompany, name="docker-stop", daemon=True).start()
     try:
-        operation.end_run(replace(container, stop_timeout_s=allowance_s), ExitCause.INTERRUPTED)
+        stopping = replace(container, stop_timeout_s=allowance_s) if is_patient else container
+        operation.end_run(stopping, ExitCause.INTERRUPTED)
     finally:
         ended.set()
 
 
+def _forward_signal(operation: Operation, container: Container) -> None:
+    """A shell that has started the server without `exec` ignores the signal, so the server would be killed unsaved."""
+    engine = operation.engine
+    with suppress(EngineError):
+        body = helper_containers.joining(engine, container.id, "forward", {"signal": container.stop_signal})
+        if body["HostConfig"]["PidMode"] == f"container:{container.id}":  # else process 1 is not its own
+            body["HostConfig"]["CapAdd"] = ["KILL"]
+            helper_containers.run(engine, f"fleetwarden-probe-stop-{container.id[:12]}", body, QUIET_S)
+
+
 def _kill_once_idle(operation: Operation, container: Container, ended: Event) -> None:
     endpoint = operation.endpoint
-    if ended.wait(container.release_timeout_s - QUIET_S):
-        return
     while _writes(operation, container):
         endpoint.state.update(container.id, own_at=endpoint.clock.now())  # the stop is still the plane's own
     if not ended.is_set():

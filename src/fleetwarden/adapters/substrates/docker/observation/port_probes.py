@@ -14,7 +14,6 @@ from threading import Lock, Thread
 import structlog
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.spec import spec_of
@@ -63,6 +62,7 @@ class PortProbes:
         self._lock = Lock()
         self._running: dict[str, Future[None]] = {}  # by container id, like the next
         self._answers: dict[str, _Answer] = {}
+        self._ended_s: dict[str, float] = {}  # by the id of a helper: since when it is known not to run
 
     # Before an update, and at the end of its watch
 
@@ -151,16 +151,21 @@ class PortProbes:
             return
         for gone in self._answers.keys() - set(ids) if self._answers else ():
             self._answers.pop(gone, None)
-        for helper in self._inventory().probes:
-            if helper.state == "exited" and (helper.labels or {}).get(labels.PROBED) not in self._running:
-                with suppress(EngineError):
-                    self._engine.write("DELETE", f"/containers/{helper.id}", None, {"v": 1}, READ_TIMEOUT_S)
+        self._remove_abandoned()
         for service in filter(is_probed, services):
             for container in (each.container for each in found[spec_of(service).selector]):
                 if container.health == "starting" and self._state.history(container.id).port_wait is not None:
                     self.has_listened(service, container)
                 elif not (container.health or self._running) and self._is_due(service, container):
                     self.ask(service, container)
+
+    def _remove_abandoned(self) -> None:
+        """Whoever has started a helper reads its result and removes it within moments of its end."""
+        now_s, ended = self._clock.monotonic(), (each for each in self._inventory().probes if each.state != "running")
+        self._ended_s = {each.id: self._ended_s.get(each.id, now_s) for each in ended}
+        for helper in [each for each, since_s in self._ended_s.items() if now_s - since_s > SLACK_S]:
+            with suppress(EngineError):
+                self._engine.write("DELETE", f"/containers/{helper}", None, {"v": 1}, READ_TIMEOUT_S)
 
     def _is_due(self, service: Service, container: Container) -> bool:
         """Whether its revision has yet to be probed, or answers worse than another revision did."""

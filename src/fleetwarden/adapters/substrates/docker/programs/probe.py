@@ -25,6 +25,7 @@ _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _DATABASE = re.compile(
     r"postgres|postmaster|mysqld|mariadbd|redis|valkey|keydb|mongo[ds]|memcached|clickhouse|sqlservr"
 )
+_SHELLS = re.compile(r"(a|ba|da|z)?sh$|.*\.sh$|.*entrypoi")  # a script has its own name, cut to 15 characters
 _OTHER_PROTOCOLS = frozenset(
     (
         *(21, 22, 23, 25, 53, 110, 139, 143, 389, 445, 465, 554, 587, 636, 853, 993, 995, 1080, 1883, 2222, 3389),
@@ -172,4 +173,19 @@ def _written_bytes() -> dict[str, int]:
     return counts
 
 
-TASKS: Mapping[str, Callable[[Job], None]] = {each.__name__: each for each in (listen, ask, writes)}
+def forward(job: Job) -> None:
+    """Send the stop signal to the children of a shell that is process 1 and ignores it, as if it had used `exec`."""
+    first = _fields_of("1")
+    if _SHELLS.match(first["Name"]) and not int(first["SigCgt"], 16) >> (job["signal"] - 1) & 1:
+        for process in filter(str.isdecimal, os.listdir("/proc")):
+            with suppress(OSError):
+                if _fields_of(process)["PPid"] == "1":
+                    os.kill(int(process), job["signal"])
+
+
+def _fields_of(process: str) -> dict[str, str]:
+    with open(f"/proc/{process}/status", errors="replace") as lines:
+        return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
+
+
+TASKS: Mapping[str, Callable[[Job], None]] = {each.__name__: each for each in (listen, ask, writes, forward)}
