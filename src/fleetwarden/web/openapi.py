@@ -59,6 +59,6 @@ def _add_error_responses(method: str, operation: dict[str, Any]) -> None:
     unsent |= OF_CHANGES if method == "get" else frozenset()
     unsent |= frozenset() if "requestBody" in operation else OF_BODIES
     for status, description in REFUSALS.items():
-        if status not in unsent:
+        if status in responses or status not in unsent:
             response = responses.setdefault(status, {"description": description})
             response.setdefault("content", {})[MEDIA_TYPE] = {"schema": {"$ref": f"#/components/schemas/{SCHEMA}"}}

@@ -95,7 +95,8 @@ def test_generated_requests_are_answered_as_documented(
 def problems_of(document: dict[str, Any], path: str, status: int, body: Any) -> list[str]:
     """What of an answer is not as the document says."""
     content = document["paths"][path]["get"]["responses"][str(status)]["content"]
-    schema = {**content["application/json"]["schema"], "components": document["components"]}
+    media = content["application/problem+json" if status == 409 else "application/json"]
+    schema = {**media["schema"], "components": document["components"]}
     return [f"{one.instance_path}: {one.message}" for one in jsonschema_rs.validator_for(schema).iter_errors(body)]
 
 
@@ -120,7 +121,10 @@ def test_answers_about_a_fleet_in_which_much_has_happened_have_the_documented_sh
         for item in items if "{" in address else [{}]:
             filled = address.replace("{digest}", kept)
             told = client.get(filled.replace("{id}", str(item.get("id"))).replace("{name}", str(item.get("name"))))
-            assert told.status_code in (200, 503), address
+            if "/snapshots/{id}/" in address:  # the simulated substrate holds no files
+                assert (told.status_code, told.json()["code"]) == (409, "not_served")
+            else:
+                assert told.status_code in (200, 503), address
             assert problems_of(document, path, told.status_code, told.json()) == [], address
             asked += 1
     assert asked > 60

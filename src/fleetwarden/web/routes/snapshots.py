@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Query, Request
 from fastapi.responses import StreamingResponse
@@ -18,10 +18,16 @@ __all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 TAR = "application/x-tar"
+_NOT_SERVED: dict[int | str, dict[str, Any]] = {409: {"description": "This plane keeps no snapshots of the service."}}
 _Path = Annotated[str, Query(max_length=4096, pattern=TEXT_PATTERN, description="A path as the service sees it.")]
 
 
-@router.get("/services/{name}/snapshots", response_model=snapshots.Snapshots, dependencies=[Depends(no_query)])
+@router.get(
+    "/services/{name}/snapshots",
+    response_model=snapshots.Snapshots,
+    responses=_NOT_SERVED,
+    dependencies=[Depends(no_query)],
+)
 def list_snapshots(caller: AnyCaller, plane: Plane, name: Name) -> Response:
     """The copies of its data, the latest first. To restore one, propose a rollback with the parameter `snapshot`.
 
@@ -48,7 +54,7 @@ def take_snapshot(caller: AnyCaller, plane: Plane, name: Name) -> Response:
     return answer(plane.components.snapshots.take(caller, name))
 
 
-@router.get("/services/{name}/snapshots/{id}/files", response_model=snapshots.SnapshotFiles)
+@router.get("/services/{name}/snapshots/{id}/files", response_model=snapshots.SnapshotFiles, responses=_NOT_SERVED)
 def list_snapshot_files(
     request: Request,
     caller: AnyCaller,
@@ -65,7 +71,11 @@ def list_snapshot_files(
     return answer(plane.components.snapshots.files(caller, name, id, path))
 
 
-@router.get("/services/{name}/snapshots/{id}/archive", response_class=Response, responses={200: {"content": {TAR: {}}}})
+@router.get(
+    "/services/{name}/snapshots/{id}/archive",
+    response_class=Response,
+    responses={200: {"content": {TAR: {}}}, **_NOT_SERVED},
+)
 def export_snapshot(
     request: Request,
     caller: AnyCaller,

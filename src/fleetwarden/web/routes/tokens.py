@@ -25,6 +25,7 @@ __all__ = ["router"]
 ROLES_MAX = 20
 _GROUP = NAME_PATTERN.removeprefix("^").removesuffix("$")
 ROLE_PATTERN = f"^(({'|'.join(Role)})|({'|'.join(sorted(LIMITED))}):{_GROUP})$"
+_StoredName = Annotated[str, Field(max_length=63, json_schema_extra={"pattern": TEXT_PATTERN})]
 
 router = APIRouter(tags=["tokens"], dependencies=[Depends(no_query)])
 
@@ -107,7 +108,7 @@ def rotate_token(
 class Confirmation(ClosedBody):
     """The suspended tokens to confirm, or null for all."""
 
-    names: Annotated[list[Annotated[str, Field(max_length=63)]] | None, Field(max_length=1000)]
+    names: Annotated[list[_StoredName] | None, Field(max_length=1000)]
 
 
 @router.post("/token-confirmations", response_model=core.PageOf[core.Token], openapi_extra=documented(Confirmation))
