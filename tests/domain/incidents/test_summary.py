@@ -27,3 +27,19 @@ def test_the_approval_of_one_member_comes_before_advice_on_another(advice, order
         for name, step in (("a", advice), ("b", APPROVAL))
     )
     assert advanced(Group(faults=faults[::order]), 0).steps == (APPROVAL,)
+
+
+def test_services_that_fail_together_each_keep_their_way_back():
+    faults = tuple(
+        Fault(
+            service=name,
+            state=FaultState.FAILING,
+            since=0,
+            kind=IncidentKind.FAILED_RELEASE,
+            title=name,
+            steps=(remedies.inspect(name), remedies.roll_back_update(name, "2.0", 1)),
+        )
+        for name in "abc"
+    )
+    steps = advanced(Group(faults=faults), 0).steps
+    assert [step.service for step in steps if step.action is Remedy.ROLL_BACK] == ["a", "b", "c"]

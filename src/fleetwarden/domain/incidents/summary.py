@@ -157,6 +157,7 @@ def _obstacle(failing_roots: Sequence[Fault]) -> str:
 def _steps(group: Group, failing_roots: Sequence[Fault]) -> tuple[NextStep, ...]:
     """Return the next steps of an incident: all steps of its only root cause, or else the first step of each.
 
+    Rollbacks follow those first steps, since services that were updated together may fail together.
     In a storm, clearing the circuit breaker comes first.
     """
     if group.storms:
@@ -166,7 +167,8 @@ def _steps(group: Group, failing_roots: Sequence[Fault]) -> tuple[NextStep, ...]
         return next((fault.steps for fault in group.faults if fault.steps), ())
     if len(failing_roots) == 1:
         return failing_roots[0].steps[:STEPS_MAX]
-    return _combined(_first_steps(failing_roots))[:STEPS_MAX]
+    rollbacks = [step for fault in failing_roots for step in fault.steps[1:] if step.action is Remedy.ROLL_BACK]
+    return (*_combined(_first_steps(failing_roots))[:STEPS_MAX], *_named(rollbacks)[:STEPS_MAX])
 
 
 def _first_steps(faults: Sequence[Fault]) -> list[NextStep]:
