@@ -61,6 +61,7 @@ def test_a_skip_and_a_pause_still_hold_their_updates(world, rig, registry, tmp_p
     assert len(world.ask("/actions?kind=deploy_service")["items"]) == 2
 
 
+@pytest.mark.deep
 def test_a_waiting_report_is_sent_once(world, rig, registry, tmp_path, webhook, upgrade):
     def notify(**style):
         targets = {"phone": {"url": webhook.url, "quiet": True, **style}}
@@ -85,6 +86,7 @@ def test_a_waiting_report_is_sent_once(world, rig, registry, tmp_path, webhook, 
     assert "1.0 → 2.0" in report
 
 
+@pytest.mark.deep
 def test_an_application_whose_job_is_running_is_updated_whole(world, rig, shop, upgrade):
     shop.up()
     manage(world, hooks=True)

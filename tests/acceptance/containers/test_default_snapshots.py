@@ -125,7 +125,7 @@ def test_files_outside_the_volumes_are_saved_and_named(world, rig, notes):
     assert "the new container lacks /app/uploads/list.json" in str(world.ask("/actions"))
 
 
-@pytest.mark.parametrize("worker", [False, True])
+@pytest.mark.parametrize("worker", [pytest.param(False, marks=pytest.mark.deep), True])
 def test_an_incident_after_the_watch_offers_the_way_back_with_the_data(world, rig, notes, worker):
     before = notes.up(None, worker=worker)
     world.write("policy.yml", json.dumps(SELF_APPROVAL))

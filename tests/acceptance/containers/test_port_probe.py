@@ -71,11 +71,13 @@ def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, f
     assert (rig.version("shop-web-1"), finished(world, "restart_service")) == ("1", [])
 
 
+@pytest.mark.deep
 def test_a_release_by_compose_has_to_open_its_published_port(rig, deploy):
     watch = deploy(image_of(rig, f"httpd -p 9090; {IDLES}"), by_compose=True)
     assert (watch["status"], "does not listen on port 8080" in watch["reason"]) == ("failed", True), watch["reason"]
 
 
+@pytest.mark.deep
 def test_the_probe_can_be_switched_off(rig, deploy):
     watch = deploy(image_of(rig, IDLES), port=False)
     assert (watch["status"], watch["reason"]) == ("success", "kept running for 6 s")
