@@ -26,7 +26,7 @@ __all__ = ["Installation", "Leftover", "retire_host", "stopped_installation"]
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """What a stopped plane has left. `store` is None if it has none."""
+    """The resources of a stopped plane. `store` is None if the plane has no store."""
 
     settings: Settings
     store: Store | None

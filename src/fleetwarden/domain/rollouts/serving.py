@@ -54,7 +54,7 @@ def open_port(observed: ObservedService, version: str) -> int | None:
 def regression_of(history: History, release: Release, observed: ObservedService) -> str:
     """Say how the release serves worse than is expected of it, or return "".
 
-    The standard is the last revision that worked before the release, and the release's own revision in earlier runs.
+    The release is compared with the last working revision, and with its own revision in earlier runs.
     A replica that could not be probed is no evidence.
     """
     if release.accepted:

@@ -1,4 +1,4 @@
-"""What the plane does with one service's copies outside a rollout: take, compare, list and export."""
+"""Take, compare, list and export the copies of one service outside a rollout."""
 
 from __future__ import annotations
 
