@@ -10,8 +10,6 @@ services:
     environment:
       FLEET_AUTO: ""               # heal,update: what runs unasked
       FLEET_NOTIFY: ""             # ntfy://HOST/TOPIC, or a notification URL of Watchtower
-      FLEET_NOTIFY_QUIET: "true"   # one message for each failure, and one report for good updates
-      FLEET_WRITE_TAGS: "false"    # true: write new version tags into your files; remove :ro and add CHOWN below
       FLEET_PUBLIC_URL: ""         # https://THIS-HOST:8800, for the links in messages
       FLEET_HOST: fleetwarden      # this host's name, unique among your hosts; do not change it after the first start
       FLEET_STORE_URL: ""          # for several hosts: docs/how-to/several-hosts.md
@@ -20,7 +18,7 @@ services:
       DOCKER_CONFIG: /logins
       DOCKER_HOST: unix:///var/run/docker.sock     # the mounted socket, whatever context the logins name
     volumes:
-      - /srv:/srv:ro               # the folder of your Compose projects, at the same path
+      - /srv:/srv                  # the folder of your Compose projects, at the same path
       # - ~/.docker:/logins:ro     # the logins of private registries
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/run/docker.sock     # this is root on the host
       - state:/var/lib/fleetwarden
@@ -28,7 +26,7 @@ services:
     userns_mode: host              # under userns-remap, the host's network and the socket need it
     user: "0:0"
     cap_drop: [ALL]
-    cap_add: [DAC_OVERRIDE]        # to read your Compose and env files, whoever owns them
+    cap_add: [DAC_OVERRIDE, CHOWN] # to read your Compose and env files, and to write new version tags into them
     security_opt:
       - no-new-privileges:true
       - label=disable              # SELinux denies a confined container the socket and your Compose files

@@ -1,9 +1,11 @@
-"""One poll of followed images beside the bare requests. The registry requires tokens, and has its own process."""
+"""The cost of following registries: one poll beside the bare requests, and the planning of many updates."""
 
 import json
 import multiprocessing
 import statistics
 import time
+from contextlib import contextmanager
+from functools import partial
 
 import httpx2
 import pytest
@@ -12,6 +14,7 @@ from tests.app.test_updates import ADMIN, Fleet
 from tests.registries import PASSWORD, USER, FakeRegistry, login_file
 
 ROUNDS = 9
+GROWTH_MAX = 12  # of the cost of planning, for ten times as many services
 
 
 def cpu_ms(work):
@@ -22,6 +25,7 @@ def cpu_ms(work):
 
 @pytest.mark.parametrize(("services", "images"), [(100, 10), (500, 50)])
 def test_polling(tmp_path, figures, services, images):
+    """The registry requires tokens, and has its own process."""
     registry, requests = FakeRegistry("bearer"), multiprocessing.Value("i")
     digests = [registry.push(f"app{number}", "latest", str(number)) for number in range(images)]
 
@@ -72,3 +76,40 @@ def test_polling(tmp_path, figures, services, images):
     row = {"Services": services, "Images": images, "Requests per image": sent / images, "CPU, ms": ours}
     figures("Following registries", row | {"Bare requests": peer, "Ratio": ours / peer})
     assert sent == 2 * images
+
+
+@contextmanager
+def offered_to_all(folder, services):
+    """Yield a plane whose services form sets of two, and are all offered one image outside their window."""
+    folder.mkdir()
+    with FakeRegistry() as registry:
+        fleet, old = Fleet(folder, registry), registry.push("shop", "latest", "1")
+        fleet.policy({"tier": "auto", "maintenance_window": "03:00-03:01"})
+        entries = [
+            {
+                "name": f"s{each}",
+                "docker": {"container": f"s{each}"},
+                "follow": {"track": "digest", "set": f"a{each // 2}"},
+            }
+            for each in range(services)
+        ]
+        fleet.write("fleet.yml", json.dumps({"version": 1, "services": entries}))
+        for entry in entries:
+            fleet.substrate.boot(entry["name"], version=f"{fleet.image}:latest@{old}")
+        fleet.push("2")
+        try:
+            fleet.restart()
+            fleet.run(4)
+            assert {each["reason"] for each in fleet.updates().values()} == {"it is outside the maintenance window"}
+            yield fleet
+        finally:
+            fleet.stop()
+
+
+def test_planning(tmp_path, figures):
+    """Each pass reads every history and asks policy for every service, which is the most that planning can cost."""
+    with offered_to_all(tmp_path / "few", 200) as few, offered_to_all(tmp_path / "many", 2_000) as many:
+        rounds = [[cpu_ms(partial(each.plane.tick, "updates")) for each in (few, many)] for _ in range(ROUNDS)]
+    small, large = map(statistics.median, zip(*rounds, strict=True))
+    figures("Planning updates", {"200 services, ms": small, "2,000 services, ms": large, "Ratio": large / small})
+    assert large <= GROWTH_MAX * small

@@ -9,7 +9,7 @@ import pytest
 from benchmarks.fleets import at_rest, cpu_s, report
 from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.watches import WatchDraft
 

@@ -69,7 +69,7 @@ def _items(name: str, command: Any) -> Iterator[str]:
 
 
 def commands() -> Iterator[str]:
-    """The commands, in the sections of `fleetwarden --help`."""
+    """The commands, in the sections of `fleetwarden --help-all`."""
     root: Any = typer.main.get_command(application())
     sections = {title: names.split() for title, names in SECTIONS.items()}
     sections[OTHERS] = sorted(set(root.commands).difference(*sections.values()))

@@ -34,6 +34,14 @@ _NOT_PORTED_TO_PODMAN = (
     "tests/acceptance/containers/test_image.py",
     "tests/acceptance/containers/test_one_container.py",
 )
+# Their logic is the same on both databases, and the tests of the store cover their queries.
+_ON_POSTGRESQL_ONLY_DEEP = (
+    "tests/app/test_clock_steps.py",
+    "tests/controllers/autoscaler/",
+    "tests/controllers/observation/",
+    "tests/controllers/playbooks/",
+    "tests/controllers/reconciler/",
+)
 _LACKING = "needs "
 
 
@@ -58,7 +66,7 @@ def on_podman(item):
 
 def tier_of(item):
     marks = {marker.name for marker in item.iter_markers()}
-    if "deep" in marks:
+    if "deep" in marks or (item.nodeid.startswith(_ON_POSTGRESQL_ONLY_DEEP) and "[postgresql" in item.nodeid):
         return "deep"
     heavy = marks & {"slow", "needs"} or item.nodeid.startswith("tests/acceptance/")
     return "integration" if heavy and "smoke" not in marks else "fast"

@@ -184,7 +184,12 @@ class Rig:
     def names(self):
         """Without the helpers that come and go beside a rollout."""
         names = self.docker("ps", "--all", "--format={{.Names}}").split()
-        return sorted(name for name in names if not name.startswith(("fleetwarden-probe-", "fleetwarden-remove-")))
+        helpers = ("fleetwarden-probe-", "fleetwarden-remove-", "fleetwarden-compare-")
+        return sorted(name for name in names if not name.startswith(helpers))
+
+    def await_no_helpers(self):
+        """Some outlast the action that starts them, such as the one that removes the files of a copy."""
+        eventually(lambda: not self.docker("ps", "--all", "--quiet", "--filter=name=fleetwarden-"), "a helper is left")
 
     def volumes(self, *, snapshots=False):
         """Without the one that has the files of all snapshots."""
@@ -211,8 +216,8 @@ class Rig:
         if not PODMAN:
             self.script("flush-execs")
 
-    def answers(self, name):
-        return self._output_of(name, PROBE) == "1"
+    def answers(self, name, version="1"):
+        return self._output_of(name, PROBE) == version
 
     def _output_of(self, name, command):
         """Empty while the container is being restarted or replaced, so that a test can wait for it."""
@@ -224,11 +229,12 @@ class Rig:
         script += """
             docker ps -q --filter status=paused | xargs -r docker unpause
             docker ps -aq | xargs -r timeout 30 docker rm -f
+            docker ps -aq >&3
             docker volume ls -q | xargs -r docker volume rm
             docker network prune -f --filter label=com.docker.compose.project
             docker network prune -f --filter label=com.docker.stack.namespace
-        """  # Swarm removes its tasks concurrently, so single steps may fail
-        eventually(lambda: not self.script("run", "sh", "-c", f"({script}) >/dev/null; docker ps -aq"))
+        """  # A container that Swarm or the engine is still removing keeps its volumes, so the script is then repeated
+        eventually(lambda: not self.script("run", "sh", "-c", f"({script}) 3>&1 >/dev/null; docker ps -aq"))
 
 
 @contextmanager

@@ -93,7 +93,7 @@ def monitoring(plane, folder, labels, measure):
 
 def ended_run(plane):
     """The first firing event, once its playbook has ended."""
-    events = plane.ask("/events?state=firing")["items"]
+    events = [each for each in plane.ask("/events")["items"] if each["state"] == "firing"]
     return events[-1] if events and events[-1]["remediation_status"] not in (None, "running") else None
 
 

@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.rollouts.restoring import cannot_restore
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.releases.restoring import cannot_restore
+from fleetwarden.domain.watches.watch import WatchStatus
 from tests.acceptance.test_revisions import ANN
 from tests.acceptance.test_revisions import host as host  # noqa: PLC0414 - a fixture
 
@@ -40,6 +40,7 @@ def release(host, version, folder):
 def test_a_failed_release_behind_a_link_is_rolled_back_to_the_folder_that_served(host):
     release(host, "2", "good")
     host.settles_at("2 good")
+    passes_its_watch(host)
     release(host, "3", "bad")
     host.until(lambda: "3 bad" in [what for _, what in host.starts()])
     host.settles_at("2 good")

@@ -3,7 +3,7 @@
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.bootstrap import Plane
 from fleetwarden.app.settings import load_settings
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeClock, FakeSubstrate
 

@@ -1,10 +1,14 @@
 """Policy on the services of a set, which take one release together."""
 
+import json
+
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.app.auth.identity import Forbidden
+from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.updates.sets import Target, lagging
-from tests.app.test_updates import ADMIN, fleet  # noqa: F401 (a fixture)
+from tests.app.test_updates import ADMIN, LIMITS, fleet  # noqa: F401 (a fixture)
 
 
 @pytest.fixture
@@ -90,6 +94,11 @@ def test_a_set_compares_versions_or_else_needs_a_new_image_of_each(api, ui, reas
     assert lagging(targets) == reason
 
 
+def test_a_label_that_a_new_image_has_kept_does_not_show_that_a_set_is_complete():
+    api = Target(service="api", version=(24, 4, 1), new=True, is_rebuilt=True)
+    assert lagging([api, Target(service="ui", version=(24, 4, 1), new=False)]) == "ui has no new image yet"
+
+
 def test_a_service_that_gets_the_image_later_is_not_promised_the_open_approval(fleet, monkeypatch):  # noqa: F811
     seen = fleet.substrate._seen
     monkeypatch.setattr(fleet.substrate, "_seen", lambda service, at: replace(seen(service, at), application="shop"))
@@ -108,3 +117,67 @@ def test_a_service_that_gets_the_image_later_is_not_promised_the_open_approval(f
         f"it follows the update of a, whose approval {approval.id} does not include it",
     )
     assert not fleet.updates()["b"]["command"]
+
+
+def deploy_now(site, name, caller=ADMIN, key=None, **params):
+    params = {"update": True, **params}
+    return site.plane.proposing.propose(caller, kind="deploy_service", target=name, params=params, reason="t", key=key)
+
+
+def one_user(site, *, self_approval=True):
+    """Write the policy of FLEET_AUTO=update, with update hours that never come in a test."""
+    rules = [
+        {"kind": "*_service", "target": "*", "tier": "approval_required", **LIMITS},
+        {"kind": "rollback_service", "target": "*", "tier": "auto", **LIMITS},
+        {"kind": "deploy_service", "source": "follow", "target": "*", "tier": "auto", **LIMITS}
+        | {"maintenance_window": "03:00-03:01"},
+    ]
+    site.write(
+        "policy.yml", json.dumps({"version": 1, "rules": rules, "options": {"allow_self_approval": self_approval}})
+    )
+
+
+@pytest.mark.parametrize("settings", [{}, {"notify_only": True}])
+def test_a_sole_user_deploys_the_whole_application_at_once_past_its_window_and_a_pause(fleet, settings):  # noqa: F811
+    one_user(fleet)
+    fleet.start("a", "b", set="shop", **settings)
+    fleet.plane.components.updates.choices.pause(ADMIN, "b")
+    new = fleet.push("2")
+    fleet.run()
+    preview = fleet.plane.proposing.preview(ADMIN, kind="deploy_service", target="b", params={"update": True})
+    assert (fleet.deployed(), "it updates b too" in preview["impact"]) == ([], True)
+    first = deploy_now(fleet, "b", key="once", version=new)
+    assert (first["approval_id"], deploy_now(fleet, "b", key="once")["action_id"]) == (None, first["action_id"])
+    fleet.run(12)
+    assert (fleet.deployed(new), fleet.pending()) == (["a", "b"], [])
+
+
+@pytest.mark.parametrize(("role", "self_approval"), [("operator", True), ("admin", False)])
+def test_one_approval_covers_the_deploy_of_a_person_who_could_not_approve_it(fleet, role, self_approval):  # noqa: F811
+    one_user(fleet, self_approval=self_approval)
+    fleet.start("a", "b", set="shop")
+    fleet.push("2")
+    fleet.run()
+    assert deploy_now(fleet, "a", replace(ADMIN, roles=(role,)))["decision"] == "queue_approval"
+    grant(fleet, "another", "any")
+    assert (fleet.deployed(), fleet.pending()) == (["a", "b"], [])
+
+
+def test_a_deploy_of_an_update_needs_the_role_for_each_member_and_the_offered_image(fleet):  # noqa: F811
+    fleet.start("a", "b", set="shop", notify_only=True, entries={"a": {"group": "staging"}})
+    fleet.push("2")
+    fleet.run()
+    with pytest.raises(Forbidden, match="without a group"):
+        deploy_now(fleet, "a", replace(ADMIN, roles=("operator:staging",)))
+    with pytest.raises(Refused, match="another image"):
+        deploy_now(fleet, "a", version=f"{fleet.image}:other")
+
+
+def test_a_deploy_of_a_version_moves_one_service_and_its_preview_names_the_others(fleet):  # noqa: F811
+    fleet.start("a", "b", set="shop", notify_only=True)
+    action = {"kind": "deploy_service", "target": "a", "params": {"version": fleet.push("2")}}
+    fleet.run()
+    assert "it leaves b of its application behind" in fleet.plane.proposing.preview(ADMIN, **action)["impact"]
+    fleet.plane.proposing.propose(ADMIN, **action, reason="test")
+    fleet.run()
+    assert fleet.deployed() == ["a"]

@@ -7,6 +7,7 @@ import yaml
 
 from fleetwarden.adapters.files.certificate import ensure_certificate
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.adapters.notifications.channel import is_quiet
 from fleetwarden.app.config.generated import generate
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.diagnostics.doctor import examine_files
@@ -17,6 +18,7 @@ from fleetwarden.app.settings import GENERATED, load_settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.notifications.parser import read_notify_file
 from fleetwarden.domain.registry.selectors import Selected, with_selected
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice
@@ -47,22 +49,23 @@ URLS = "ntfy://127.0.0.1/home https://127.0.0.1/hook json://127.0.0.1/feed pager
 def test_only_targets_that_people_read_get_the_quiet_style(tmp_path):
     files = generated(tmp_path, FLEET_NOTIFY=URLS, FLEET_NOTIFY_QUIET="true", FLEET_REPORT_AT="8am")
     targets = yaml.safe_load(files["notify.yml"])["targets"].values()
-    assert [(each.get("quiet"), each.get("report_at")) for each in targets] == [(True, "08:00"), *[(None, None)] * 3]
+    assert [(each.get("quiet"), each.get("report_at")) for each in targets] == [(None, "08:00"), *[(None, None)] * 3]
 
 
 @pytest.mark.parametrize(
-    ("variable", "by_init", "quiet"),
-    [({}, False, False), ({}, True, True), ({"FLEET_NOTIFY_QUIET": "no"}, True, False)],
+    ("variable", "quiet"), [({}, [True, False, False, False]), ({"FLEET_NOTIFY_QUIET": "no"}, [False] * 4)]
 )
-def test_the_quiet_style_is_opt_in_except_for_init(tmp_path, variable, by_init, quiet):
-    variables = {"FLEET_NOTIFY": URLS, **variable}
-    files = generate("docker", load_settings(None, variables, working_dir=tmp_path), variables, quiet=by_init)
-    assert ("quiet: true" in files["notify.yml"]) == quiet
+def test_the_destination_decides_on_the_quiet_style(tmp_path, variable, quiet):
+    files = generated(tmp_path, FLEET_NOTIFY=URLS, **variable)
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    document = read_notify_file(parse(files["notify.yml"], "notify.yml"))
+    assert [is_quiet(tmp_path, target) for target in document.targets.values()] == quiet
 
 
 def test_a_time_of_the_report_needs_the_quiet_style(tmp_path):
     with pytest.raises(Misconfigured, match="FLEET_REPORT_AT"):
-        generated(tmp_path, FLEET_NOTIFY=URLS, FLEET_REPORT_AT="08:00")
+        generated(tmp_path, FLEET_NOTIFY=URLS, FLEET_REPORT_AT="08:00", FLEET_NOTIFY_QUIET="no")
 
 
 def test_a_variable_sets_the_lowest_severity(tmp_path):

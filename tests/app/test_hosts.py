@@ -1,20 +1,15 @@
 """Several hosts on one PostgreSQL, each with its own engine."""
 
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.auth.initial_token import first_admin_token
 from fleetwarden.app.config import selection
-from fleetwarden.controllers.updates.first_host import FirstHost
-from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
-from fleetwarden.domain.images import parse_reference
-from fleetwarden.domain.lifecycles import OutboxState, Phase
+from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, Storms
-from fleetwarden.domain.rollouts.releases import History, Origin, Release
 from fleetwarden.ports.pages import Page
 from fleetwarden.testing import FakeSubstrate
 from tests.app.test_discovered_names import names, shared, site
@@ -197,32 +192,3 @@ def test_a_host_that_joins_gets_one_token_of_its_own_and_none_after_that_is_revo
     assert made == [f"{TOKEN}1", None, f"{TOKEN}3"]
     plane.store.transact("revoke", lambda tx: tx.tokens.revoke("admin.h2"))
     assert make(f"{TOKEN}4", host="h2") is None
-
-
-def _candidate(name, host, repository="localhost/shop"):
-    follower = SimpleNamespace(service=SimpleNamespace(host=host), reference=parse_reference(f"{repository}:1"))
-    return SimpleNamespace(name=name, follower=follower)
-
-
-@pytest.mark.parametrize(
-    ("member", "offered_to", "observed", "wait"),
-    [
-        (_candidate("one", "h1"), [_candidate("two", "h2")], ["two"], "two on host h2 takes it first"),
-        (_candidate("two", "h2"), [_candidate("one", "h1")], ["two"], ""),
-        (_candidate("one", "h1"), [], ["two"], ""),
-        (_candidate("one", "h1"), [], [], "two on host h2 takes it first, and that host is away"),
-        (_candidate("one", "h1", "localhost/other"), [], [], ""),
-    ],
-)
-def test_other_hosts_wait_for_the_first_host_if_that_runs_the_image(member, offered_to, observed, wait):
-    release = Release(
-        number=1,
-        revision=Revision(version="localhost/shop:1"),
-        origin=Origin.FOUND,
-        at=1,
-        phase=Phase.PASSED,
-        runs=True,
-    )
-    tx = SimpleNamespace(releases=SimpleNamespace(these=lambda _: {"two": History(service="two", releases=(release,))}))
-    fleet = SimpleNamespace(index=SimpleNamespace(followers=["two"]), services={"two": SimpleNamespace(host="h2")})
-    assert FirstHost(tx, fleet, "h2", observed).wait(member, offered_to) == wait

@@ -740,3 +740,17 @@ def test_unrelated_projects_in_one_incident_each_keep_their_own_cause(fleet):
         assert (failing in incident["title"], "blog" in incident["title"]) == (True, False)
         assert incident["cause"] == f"{failing}: {failing} has exited"
         assert incident["output"]["lines"] == [f"{failing} cannot start"]
+
+
+def test_a_slow_recovery_keeps_the_output_of_the_crash(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={})
+    fleet.substrate.start_s = 100
+    fleet.substrate.said["web", 0] = ["FATAL: no column tax"]
+    fleet.substrate.crash("web", 0)
+    fleet.run(10)
+    fleet.policy(restart="auto")
+    fleet.substrate.said["web", 0] = ["listening"]
+    fleet.run(200, step=8)
+    [ended] = fleet.incidents()
+    assert (ended["state"], list(ended["output"]["lines"])) == ("resolved", ["FATAL: no column tax"])

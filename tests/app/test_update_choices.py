@@ -103,14 +103,15 @@ def test_a_skip_of_an_image_that_is_no_longer_offered_is_refused(fleet):
         choices(fleet).skip(ADMIN, "web", image=seen)
 
 
-def test_a_version_that_a_person_rolled_back_stays_held_when_it_is_rebuilt(fleet):
+@pytest.mark.parametrize("counter", ["", "-ls291"])
+def test_a_version_that_a_person_rolled_back_stays_held_when_it_is_rebuilt(fleet, counter):
     fleet.start()
     for version in ("1.25.4", "1.25.5"):
         fleet.push(version)
         fleet.run(20)
     fleet.plane.proposing.propose(ADMIN, kind="rollback_service", target="web", params={}, reason="test")
     fleet.run(20)
-    rebuilt = rebuild(fleet, "1.25.5")
+    rebuilt = rebuild(fleet, f"1.25.5{counter}")
     fleet.run(20)
     assert (fleet.deployed(rebuilt), fleet.state()) == ([], ("held", "1.25.5 was rolled back on web"))
     assert fleet.notices() == []
@@ -180,3 +181,69 @@ def test_the_approve_label_of_any_member_asks_once_for_its_application(fleet, mo
     fleet.answer("approved")
     fleet.run(30)
     assert (sorted(fleet.deployed()), fleet.pending()) == (["a", "b"], [])
+
+
+def hold(fleet, cause):
+    """Hold version 1.25.5 of web for this cause, and return its image."""
+    fleet.policy(tier="approval_required" if cause == "rejected" else "auto")
+    fleet.start(min_age_s=8 if cause in ("skipped", "paused") else 0)
+    new = fleet.push("1.25.5", broken=cause == "failed")
+    fleet.run()
+    if cause == "rejected":
+        fleet.answer("denied")
+    elif cause == "rolled_back":
+        fleet.run(10)
+        fleet.plane.proposing.propose(ADMIN, kind="rollback_service", target="web", params={}, reason="test")
+    elif cause != "failed":
+        {"skipped": choices(fleet).skip, "paused": choices(fleet).pause}[cause](ADMIN, "web")
+    fleet.policy()
+    fleet.run(20)
+    return new
+
+
+def causes(fleet):
+    return [each["cause"] for each in fleet.updates()["web"]["holds"]]
+
+
+@pytest.mark.parametrize("cause", ["skipped", "paused", "failed", "rejected", "rolled_back"])
+def test_every_hold_is_listed_and_lifted_in_one_way(fleet, cause):
+    new = hold(fleet, cause)
+    assert (causes(fleet), fleet.running() == new) == ([cause], False)
+    fleet.substrate.broken.clear()
+    choices(fleet).unhold(ADMIN, "web")
+    assert (causes(fleet), fleet.state()) == ([], ("waiting", "its hold was lifted"))
+    fleet.clock.advance(3600 * (cause != "rejected"))  # past the backoff after a failure
+    fleet.run(10)
+    assert fleet.running() == new
+    with pytest.raises(NotFound, match="has no holds"):
+        choices(fleet).unhold(ADMIN, "web")
+
+
+@pytest.mark.parametrize("cause", ["rejected", "rolled_back"])
+def test_the_first_pass_after_an_upgrade_writes_the_holds_that_were_only_derived(fleet, cause):
+    def as_after_the_migration(tx):
+        for each in tx.updates.holds():
+            tx.updates.delete_hold(each)
+        tx.facts.put("update_holds_underived", True)
+
+    new = hold(fleet, cause)
+    fleet.plane.store.transact("test", as_after_the_migration)
+    fleet.clock.advance(3600)
+    fleet.run(10)
+    assert (causes(fleet), fleet.running() == new) == ([cause], False)
+
+
+@pytest.mark.needs("postgresql")
+@pytest.mark.parametrize("cause", ["failed", pytest.param("rolled_back", marks=pytest.mark.deep)])
+def test_a_host_that_joins_a_store_brings_its_holds_once(fleet, postgresql, cause):
+    new = hold(fleet, cause)
+    deployed = fleet.deployed()
+    fleet.environment |= {"FLEET_STORE_URL": postgresql.url(postgresql.database()), "FLEET_HOST": "h2"}
+    fleet.substrate.broken.clear()
+    fleet.restart()
+    fleet.plane.neighbours.register(fleet.plane.holder)
+    fleet.run(12)
+    assert (causes(fleet), fleet.state()[0], fleet.deployed()) == ([cause], "held", deployed)
+    choices(fleet).unhold(ADMIN, "web")
+    fleet.restart()
+    assert (fleet.plane.store.read(lambda tx: tx.updates.holds()), fleet.running()) == ([], new)

@@ -35,7 +35,7 @@ class Containers(FakeSubstrate):
 
     def __init__(self, clock):
         super().__init__(clock, "docker")
-        self.pulled, self.built_at, self.unproven = {}, 0, False
+        self.pulled, self.built_at, self.unproven, self.has_volume = {}, 0, False, False
 
     def _seen(self, service, at):
         seen = super()._seen(service, at)
@@ -43,7 +43,7 @@ class Containers(FakeSubstrate):
         image = RunningImage(
             digests=digests, platforms=("linux/amd64",), built_at=self.built_at, unproven=self.unproven
         )
-        return replace(seen, image=image)
+        return replace(seen, image=image, has_volume=self.has_volume or seen.has_volume)
 
 
 class Fleet(Site):
@@ -383,7 +383,7 @@ def test_a_failed_pull_is_an_error_that_pages_nobody_and_is_retried_later(fleet)
     fleet.start("a", "b")
     fleet.push("2")
     fleet.run(20, step=4)
-    assert (pulls, fleet.state("b")) == (["a"], ("error", "a could not pull it: HTTP 429"))
+    assert (pulls, fleet.state("b")) == (["a"], ("error", "a could not pull it: it cannot be pulled (HTTP 429)"))
     for _ in range(2):
         fleet.clock.advance(1800)
         fleet.run(8)
@@ -478,13 +478,60 @@ def test_at_most_waits_for_the_moving_tag(fleet, variant):
     assert fleet.running() == pushed[f"1.101.0{variant}"]
 
 
-def test_without_at_most_a_proposal_above_latest_says_so(fleet):
+@pytest.mark.parametrize(
+    ("latest", "settings", "is_taken"),
+    [("first", {}, False), ("older", {}, True), ("nightly", {}, True), ("first", {"at_most": "off"}, True)],
+)
+def test_by_default_a_track_takes_nothing_above_a_latest_that_is_not_behind(fleet, latest, settings, is_taken):
+    fleet.start(tag="1.100.1", track="minor", **settings)
+    fleet.push("older", "1.99.0")
+    fleet.push(latest)
+    beta = fleet.push("beta", "1.101.0")
+    fleet.run(12)
+    assert (fleet.running() == beta, fleet.notices()) == (is_taken, [])
+
+
+def test_each_major_version_passes_its_watch_before_the_next(fleet):
+    fleet.start(tag="29.0.1", track="major")
+    steps = [fleet.push(each, each) for each in ("30.0.7", "31.0.1")]
+    fleet.run(6)
+    assert fleet.running() == steps[0]
+    fleet.run(24)
+    assert (fleet.running(), len(fleet.deployed())) == (steps[1], 2)
+
+
+def test_a_version_outside_the_track_is_announced_once_for_each_major_version(fleet):
+    fleet.start(tag="16.14", track="minor")
+    for version in ("17.9", "17.10", "18.0"):
+        fleet.push(version, version)
+        fleet.run()
+    assert sorted(fleet.notices()) == [f"web is not updated: {each} is outside its track" for each in ("17.9", "18.0")]
+
+
+@pytest.mark.parametrize("has_volume", [True, False])
+def test_a_tag_that_moves_back_requires_approval_where_there_is_data(fleet, has_volume):
+    fleet.substrate.has_volume = has_volume
+    fleet.start()
+    fleet.push("7.0.0")
+    fleet.run(20)
+    lower = fleet.push("6.0.0")
+    fleet.run(12)
+    assert (fleet.running() != lower, "it is a downgrade" in fleet.state()[1]) == (has_volume, has_volume)
+
+
+def test_a_skip_covers_the_rebuilds_of_a_version_but_not_those_of_the_running_one(fleet):
     fleet.policy(tier="approval_required")
-    fleet.start(tag="1.100.1", track="minor")
-    fleet.push("first")
-    fleet.push("beta", "1.101.0")
-    fleet.run()
-    assert "set follow.at_most: latest" in fleet.pending()[0].request.reason
+    fleet.start()
+    fleet.substrate.pulled[f"{fleet.image}:latest"] = digest_in(fleet.push("4.0.14-ls1"))
+    states = []
+    for skipped, rebuilt in (("4.0.14-ls2", "4.0.14-ls3"), ("4.0.15-ls290", "4.0.15-ls291")):
+        fleet.push(skipped)
+        fleet.run()
+        fleet.plane.components.updates.choices.skip(ADMIN, "web")
+        fleet.push(rebuilt)
+        fleet.run()
+        states.append(fleet.state()[0])
+    assert states == ["waiting", "held"]
 
 
 def test_each_service_of_a_repository_has_its_own_tag_filter(fleet):
@@ -551,10 +598,10 @@ def test_the_command_for_a_held_update_parses(fleet):
     fleet.run()
     fleet.answer("denied")
     fleet.run()
-    _, verb, *words = shlex.split(fleet.updates()["web"]["command"])
-    assert (
-        new in typer.main.get_command(application()).get_command(None, verb).make_context(verb, words).params.values()
-    )
+    _, group, verb, *words = shlex.split(fleet.updates()["web"]["command"])
+    command = typer.main.get_command(application()).get_command(None, group).get_command(None, verb)
+    assert (verb, command.make_context(verb, words).params["service"]) == ("deploy", "web")
+    assert fleet.updates()["web"]["available"] == new
 
 
 def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_a_freeze(fleet):
@@ -612,7 +659,10 @@ def test_an_image_of_unproven_origin_is_held_unless_the_registry_has_it(fleet):
     fleet.run(12)
     assert (fleet.state()[0], fleet.deployed()) == ("held", [])
     assert "built or loaded locally" in fleet.state()[1]
-    assert newer in fleet.updates()["web"]["command"]
+    assert (fleet.updates()["web"]["available"], fleet.updates()["web"]["command"]) == (
+        newer,
+        "fleetwarden updates deploy web",
+    )
     fleet.substrate.pulled = pushed
     fleet.run(12)
     assert fleet.deployed(newer) == ["web"]

@@ -33,6 +33,7 @@ PLANTED = {
     "acyclic": ("domain/planted.py", "import fleetwarden.domain.planted_too"),
     "domain-is-pure": ("domain/planted.py", "import time"),
     "controllers-reach-through-ports": ("controllers/planted.py", "import fleetwarden.adapters"),
+    "records-inward": ("controllers/approvals.py", "import fleetwarden.wording.sentences"),
     "one-executor": ("controllers/planted.py", "import fleetwarden.ports.actuation"),
     "autoscaler-cannot-act": ("controllers/autoscaler/controller.py", "import fleetwarden.controllers.planted"),
     "engine-local-writes-no-intent": (

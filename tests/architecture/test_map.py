@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[2]
 PAGE = (ROOT / "docs/explanation/architecture.md").read_text()
 
 
-@pytest.mark.parametrize("table", ["RELEASE", "DATA", "DIRECTION", "OLD_COPY", "FAULT"])
+@pytest.mark.parametrize("table", ["RELEASE", "COURSE", "DATA", "DIRECTION", "OLD_COPY", "FAULT"])
 def test_a_diagram_has_the_transitions_of_its_table(table):
     [diagram] = re.findall(rf"<!-- {table} -->\n```text\n(.*?)```", PAGE, re.DOTALL)
     rows = (re.findall(r"\w+", line.partition("#")[0]) for line in diagram.splitlines())

@@ -11,13 +11,14 @@ MAY_USE = {
     r"\.follows_rollback": set(),  # released, and replaced by the origin of a release
     r"tx\.versions\b": {
         "app/fleet/versions.py",  # the listing
+        "app/fleet/timeline.py",  # when the first version was started
         "controllers/state/versions.py",  # irreversible versions, and the hold after a rollback
         "controllers/admission/change.py",  # the irreversible versions that have run since
     },
     r"watch\.(changes_version|proven|follow_up)\b": {
         *(f"controllers/state/{name}.py" for name in ("releases", "watch_start", "watch_finish", "quarantine")),
         *(f"controllers/watches/{name}.py" for name in ("watcher", "baselines", "surroundings")),
-        *(f"domain/rollouts/{name}.py" for name in ("watch", "progression")),
+        *(f"domain/watches/{name}.py" for name in ("watch", "progression")),
         "controllers/admission/releases.py",
         "store/repositories/fleet/watches.py",
         "app/rollouts/operations.py",  # the listing

@@ -18,8 +18,16 @@ from tests.cli.conftest import Paper, Shell
 HEAVY = "sqlalchemy fastapi starlette uvicorn pydantic structlog httpx2 psutil rich ssl"
 
 
-def test_help_is_an_answer(shell: Shell) -> None:
-    ran = shell("--help")
+def test_help_fits_one_screen_and_names_only_real_commands(shell):
+    lines = shell("--help").out.splitlines()
+    assert (len(lines) <= 24, max(map(len, lines)) <= 80) == (True, True)
+    named = [name for line in lines if line.startswith("  ") for name in line.split("  ")[1].split(", ")]
+    everything = shell("--help-all").out
+    assert (len(named), [name for name in named if f"\n  {name} " not in everything]) == (15, [])
+
+
+def test_the_full_help_lists_the_commands_by_task(shell: Shell) -> None:
+    ran = shell("--help-all")
     assert ran.code == 0
     for command in ("init", "up", "down", "status", "explain", "approvals", "freeze", "policy", "recover", "token"):
         assert f"\n  {command} " in ran.out
@@ -58,7 +66,7 @@ def test_the_version_is_printed(shell: Shell) -> None:
 def test_a_bare_call_shows_the_help_and_is_a_usage_error(shell: Shell) -> None:
     ran = shell()
     assert ran.code == 2
-    assert "Change a service:" in ran.out + ran.err
+    assert "Commands:" in ran.out + ran.err
 
 
 @pytest.mark.parametrize(

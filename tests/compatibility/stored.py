@@ -276,8 +276,8 @@ def goes_on(http):
         if http.call("POST", "actions", request)[1].get("decision") != "deny":
             yield f"{what} no longer denies"
     alerts(http, over=True)
-    for item in http.items("events?state=firing"):
-        if not item["ended_by"]:
+    for item in http.items("events"):
+        if item["state"] == "firing" and not item["ended_by"]:
             yield f"the stored alert {item['id']} of {item['source']} is not closed by its resolution"
     vote(http, "archive", "approver-b")
     until("a second vote starts archive", lambda: http.items("executions?target=archive&state=executed"), 30)

@@ -5,7 +5,7 @@ from msgspec.structs import asdict, replace
 from fleetwarden.domain.fleet import ProcessSpec, Service, VersionSpec
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.reconciliation.planner import identity
-from fleetwarden.domain.rollouts.versions import definition
+from fleetwarden.domain.releases.versions import definition
 from fleetwarden.testing import an_observation
 
 WEB = Service(

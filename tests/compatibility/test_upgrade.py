@@ -18,6 +18,7 @@ services:
     process: {command: ["%s", -m, http.server, --bind, 127.0.0.1, "{port}"], port: %d}
   - {name: worker, process: {command: [sleep, "1000"]}}
 """
+*EARLIER, LATEST = RELEASES
 # The released plane loses the acknowledgement of a restart, and does not get to settle it.
 RELEASED_PLANE = """
 from fleetwarden import cli
@@ -39,9 +40,9 @@ cli.main()
 """
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def released_source(request, tmp_path_factory):
-    return checkout(request.param, tmp_path_factory) / "src"
+@pytest.fixture
+def released_source(release, tmp_path_factory):
+    return checkout(release, tmp_path_factory) / "src"
 
 
 def answers(port):
@@ -53,7 +54,14 @@ def answers(port):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.needs("postgresql"))])
+@pytest.mark.parametrize(
+    ("release", "database"),
+    [
+        *(pytest.param(each, "sqlite", marks=pytest.mark.deep) for each in EARLIER),  # CI opens their recorded stores
+        (LATEST, "sqlite"),
+        *(pytest.param(each, "postgresql", marks=pytest.mark.needs("postgresql")) for each in RELEASES),
+    ],
+)
 def test_replicas_keep_running_the_outcome_is_settled_and_the_approval_holds(
     request, tmp_path, released_source, database
 ):

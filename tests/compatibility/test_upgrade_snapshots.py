@@ -47,6 +47,7 @@ def test_its_snapshots_are_listed_and_restored_and_its_update_is_rolled_back(wor
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
 
+@pytest.mark.deep
 def test_its_failing_update_is_rolled_back_with_the_data(world, rig, notes, upgrade):
     before = notes.up()
     notes.push(f"test ! -e /data/fault || exit 3; {CONVERTS}; {SERVES}")
@@ -97,6 +98,7 @@ def held_copier(world, rig, task):
     return wait_for(find, lambda: world.run("status").out)
 
 
+@pytest.mark.deep
 def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_snapshot(world, rig, notes, upgrade):
     before = notes.up(declared=[with_held_cp(rig, "to/1")])
     notes.push(f"{CONVERTS}; {SERVES}")
@@ -112,6 +114,7 @@ def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_sna
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
 
+@pytest.mark.deep
 def test_an_upgrade_in_the_middle_of_a_restore_finishes_it(world, rig, notes, upgrade):
     before = notes.up(declared=[with_held_cp(rig, "from/1/.")])
     notes.push(f"{CONVERTS}; exit 3")
@@ -124,6 +127,7 @@ def test_an_upgrade_in_the_middle_of_a_restore_finishes_it(world, rig, notes, up
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("then", "state", "version"), [(SERVES, "succeeded", "2"), ("exit 3", "failed", "1")])
 def test_an_upgrade_in_the_middle_of_a_replacement_finishes_or_undoes_it(
     world, rig, notes, upgrade, then, state, version

@@ -14,8 +14,8 @@ from fleetwarden.domain.errors import Conflict, Fenced, OutboxConflict, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notifications.kinds import UNCOVERED
-from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
+from fleetwarden.domain.notices import Told
+from fleetwarden.domain.releases.versions import SIDE_EFFECT
 from fleetwarden.testing import FakeConfiguration, a_fleet, a_policy, a_request, a_service
 from tests.controllers.conftest import Bench
 
@@ -40,8 +40,8 @@ def test_the_side_effect_of_a_successful_action_is_an_error_of_its_own(bench: Be
     bench.look()
     bench.act()
     [notice] = [each for each in bench.store.read(lambda tx: tx.journal.list(_page())) if each.severity == "error"]
-    assert notice.summary == f"web-1 has another IP address ({bench.records()[0].id})"
-    assert notice.detail[UNCOVERED]
+    reason = notice.detail["reason"]
+    assert (reason["code"], reason["args"]["harm"]) == (Told.ACTION_SIDE_EFFECT, "web-1 has another IP address")
 
 
 def test_a_restart_schedules_a_watch_that_ends_honestly_as_unobserved(bench: Bench, database) -> None:

@@ -187,7 +187,7 @@ def test_a_freeze_that_ends_by_itself_says_so_once(bench: Bench) -> None:
     threading.Event().wait(0.01)  # on a server real time passes
     ends = expiry(bench)
     assert (ends.run(), ends.run()) == (1, 0)
-    assert [notice for notice in bench.notices() if notice.startswith("the freeze of group web by ada expired")]
+    assert [notice for notice in bench.notices() if "the freeze of group web by ada expired" in notice]
 
 
 @pytest.mark.parametrize(

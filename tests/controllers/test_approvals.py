@@ -211,7 +211,7 @@ def test_a_freeze_makes_a_grant_wait_and_a_thaw_lets_it_go_on(asked: Bench, data
         assert asked.calls() == 1
 
 
-def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> None:
+def test_a_blast_radius_that_is_reached_during_the_wait_is_shown_and_needs_no_second_grant(bench: Bench) -> None:
     bench.policy(_asking(blast=1))
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("api")))
     bench.substrate.boot("api", 1)
@@ -222,15 +222,12 @@ def test_what_asks_for_a_person_only_now_is_asked_about_again(bench: Bench) -> N
     rule = {"kind": "*", "target": "web", "tier": "auto"}
     bench.store.transact("rule", lambda tx: tx.overrides.put("web", rule, active=True, by="ada"))
     bench.settle_down()
-    grant(bench, by_target["api"])
-    bench.settle_down()
-    newest = bench.approvals()[0]
-    assert (newest.request.target, newest.status) == ("api", ApprovalState.PENDING)
-    assert set(newest.waives) == {"tier", "blast"}
+    [waiting] = [each for each in bench.approvals() if each.seq == by_target["api"]]
+    assert ("now also exceeds the blast radius" in waiting.reason, set(waiting.waives)) == (True, {"tier", "blast"})
     assert bench.calls() == 1
-    grant(bench, newest.seq)
+    grant(bench, waiting.seq)
     bench.settle_down()
-    assert bench.calls() == 2
+    assert (bench.calls(), len(bench.approvals())) == (2, 2)
 
 
 def test_a_grant_counts_in_the_budget_when_it_is_carried_out(bench: Bench) -> None:

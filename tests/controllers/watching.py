@@ -7,7 +7,7 @@ from typing import Any
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.rollouts.watch import DeployWatch, Quarantine
+from fleetwarden.domain.watches.watch import DeployWatch, Quarantine
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import a_fleet, a_service
 from tests.controllers.conftest import Bench

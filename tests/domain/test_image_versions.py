@@ -2,7 +2,7 @@
 
 import pytest
 
-from fleetwarden.domain.image_versions import best_label, notes_of_source, version_variable
+from fleetwarden.domain.image_versions import best_label, is_lower, notes_of_source, own_labels, without_build
 
 TOOLS = {"GOSU_VERSION": "1.17", "NODE_VERSION": "22.1.0", "YARN_VERSION": "1.22.22"}
 
@@ -16,6 +16,9 @@ TOOLS = {"GOSU_VERSION": "1.17", "NODE_VERSION": "22.1.0", "YARN_VERSION": "1.22
         ("nodered/node-red", {"NODE_RED_VERSION": "v4.1.0"}, "v4.1.0"),
         ("ghost:5", {"GHOST_CLI_VERSION": "1.26.0", "GHOST_VERSION": "5.96.0"}, "5.96.0"),
         ("example.com/team/shop", {"APP_VERSION": "3.1"}, "3.1"),
+        ("sonarqube", {"SONAR_VERSION": "25.1.0.1000"}, "25.1.0.1000"),
+        ("redis:8", {"REDIS_DOWNLOAD_URL": "https://example.com/tags/8.2.2.tar.gz"}, "8.2.2"),
+        ("shop", {"REDIS_DOWNLOAD_URL": "https://example.com/tags/8.2.2.tar.gz"}, ""),
         ("node:22", {}, "22.1.0"),
         ("example.com/node-shop", {}, ""),
         ("example.com/backups", {"PG_VERSION": "16.14"}, ""),
@@ -23,15 +26,52 @@ TOOLS = {"GOSU_VERSION": "1.17", "NODE_VERSION": "22.1.0", "YARN_VERSION": "1.22
     ],
 )
 def test_only_the_applications_own_variable_counts(image, own, version):
-    assert version_variable(TOOLS | own, image) == version
+    assert own_labels({}, TOOLS | own, image).variable == version
 
 
-def test_the_label_comes_before_the_variable_and_the_build_date():
-    day = 86_400_000_000 * 20_000
-    assert best_label("1.2", "3.4", day) == "1.2"
-    assert best_label("main", "3.4", day) == "3.4"
-    assert best_label("", "", day) == "2024-10-04"
-    assert best_label("main", "") == "main"
+@pytest.mark.parametrize(
+    ("label", "variable", "best"),
+    [
+        ("1.2", "3.4", "3.4"),
+        ("26.04", "9.0.4", "9.0.4"),
+        ("4.0.15-ls290", "4.0.15", "4.0.15-ls290"),
+        ("4.0.15", "4.0.1", "4.0.1"),
+        ("24.04", "", "2024-10-04"),
+        ("24.04.1", "", "24.04.1"),
+        ("main", "", "2024-10-04"),
+    ],
+)
+def test_the_variable_comes_before_the_label_and_the_build_date(label, variable, best):
+    assert best_label(label, variable, 86_400_000_000 * 20_000) == best
+
+
+@pytest.mark.parametrize(("image", "is_own"), [("caddy:2", True), ("team/caddy-dns", True), ("team/wiki", False)])
+def test_the_labels_of_a_base_image_do_not_count(image, is_own):
+    labels = {"org.opencontainers.image.version": "v2.10.2", "org.opencontainers.image.source": "https://example.org"}
+    own = own_labels(labels, {"CADDY_VERSION": "v2.10.2"}, image)
+    assert (own.best(), own.source) == (("v2.10.2", "https://example.org") if is_own else ("", ""))
+
+
+@pytest.mark.parametrize(
+    ("version", "other", "lower"),
+    [
+        ("6.0.0", "7.0.0", True),
+        ("v1.9", "1.10.2", True),
+        ("1.2", "1.2.5", False),
+        ("2026-01-01", "2.0", False),
+        ("RELEASE.2025-04-22T22-12-26Z", "RELEASE.2025-07-23T15-54-02Z", True),
+    ],
+)
+def test_versions_are_compared_by_their_numbers(version, other, lower):
+    assert (is_lower(version, other), is_lower(other, version)) == (lower, False)
+
+
+def test_build_counters_are_no_part_of_a_version():
+    assert [without_build(each) for each in ("4.6.7-r1-ls352", "2.0-rc1", "1.0-pg16")] == [
+        "4.6.7",
+        "2.0-rc1",
+        "1.0-pg16",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,9 @@ from urllib.parse import quote
 
 import pytest
 
-from fleetwarden.domain.redaction import redact_output, without_output
+from fleetwarden.domain.redaction import redact_output
 from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in, settings_variables
+from fleetwarden.wording.earlier_texts import masked as masked_in_sentence
 
 ORDINARY = [
     "production",
@@ -97,7 +98,7 @@ def test_only_the_values_of_a_file_with_several_lines_are_secrets():
 
 @pytest.mark.parametrize("label", ["last output: ", "health check failed: "])
 def test_output_within_a_sentence_can_be_left_out(label):
-    assert without_output(f"web is down: {label}a; b) c") == f"web is down: {label}***"
+    assert masked_in_sentence(f"web is down: {label}a; b) c") == f"web is down: {label}***"
 
 
 @pytest.mark.parametrize(

@@ -76,6 +76,7 @@ QUERIES = {
     "outages": lambda tx: tx.events.down_events("web", 5),
     "outages counted": lambda tx: tx.events.outages("web", 5),
     "alerts": lambda tx: tx.events.alerts(["web", "db"]),
+    "unresolved alerts": lambda tx: (tx.events.unresolved(["web", "db"]), tx.events.these([1, 2])),
     "flaps": lambda tx: tx.events.flaps(["web", "db"], 5),
     "old events": lambda tx: (tx.events.oldest(), tx.events.prune(5)),
     "events of a service": lambda tx: tx.events.list(Page(target="web")),
@@ -96,6 +97,7 @@ QUERIES = {
 }
 OPEN = (
     "work_items_due",
+    "alerts_firing",
     "ledger_open",
     "shadow_runs_open",
     "shadow_runs_ended",

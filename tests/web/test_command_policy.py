@@ -28,10 +28,12 @@ EXEMPT = {
     ],
 }
 FORMS = {
-    "/page/service": [{"change": change} for change in ("clear", "adopt", "revert")],
+    "/page/service": [{"change": change} for change in ("clear", "adopt", "revert", "dismiss")]
+    + [{"change": "override", "replicas": "1"}],
+    "/page/snapshot": [{"remove": "0123456789"}],
     "/page/rollout": [{"command": command} for command in ("pause", "resume", "promote", "abort")],
-    "/page/freeze": [{"on": "yes"}, {"on": "no"}, {"on": "yes", "scope": "group", "value": "front"}],
-    "/page/update": [{"choice": choice} for choice in ("skip", "pause", "resume")],
+    "/page/freeze": [{"on": "yes"}, {"on": "no"}, {"on": "yes", "what": "group:front"}],
+    "/page/update": [{"choice": choice} for choice in ("skip", "pause", "resume", "unhold")],
     "/page/settle": [{"action": "X-1", "outcome": "failed"}],
 }
 

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import unquote, urlsplit
 
 from fleetwarden.adapters.substrates.health.probes import http_probe
-from fleetwarden.domain.rollouts.surroundings import Response
+from fleetwarden.domain.watches.surroundings import Response
 
 __all__ = ["request_all"]
 

@@ -24,6 +24,7 @@ from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.adapters.system import SystemClock, SystemIds, trim_heap
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
+from fleetwarden.app.actions.budgets import Budgets
 from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.actions.rulings import RulingExplainer
 from fleetwarden.app.assembly import substrates
@@ -39,6 +40,9 @@ from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_own_name, require_shardable
 from fleetwarden.app.config.selection import SelectedConfiguration
+from fleetwarden.app.console.activity import Activity
+from fleetwarden.app.console.releases import FleetReleases
+from fleetwarden.app.console.stories import Stories
 from fleetwarden.app.context import ComponentContext
 from fleetwarden.app.diagnostics.callers import examine_callers
 from fleetwarden.app.diagnostics.checks import Diagnosis
@@ -55,6 +59,7 @@ from fleetwarden.app.fleet.plan import PlanOperations
 from fleetwarden.app.fleet.replicas import Replicas
 from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews, PlaneFacts
+from fleetwarden.app.fleet.strips import Strips
 from fleetwarden.app.fleet.trends import Trends
 from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
@@ -65,6 +70,7 @@ from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.high_water import HighWaterMark
+from fleetwarden.app.storage.joining import bring_holds
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.app.storage.revocations import TokenRecord
 from fleetwarden.controllers.admission.gate import Gate
@@ -219,6 +225,7 @@ class Plane:
         try:
             if self.configuration.current().fleet.selectors:
                 require_own_name(settings, self.store, self.ids.new())
+            bring_holds(settings, self.store, self.clock)
         except Misconfigured:
             if self._owns_store:
                 self.store.close()
@@ -454,6 +461,7 @@ class Plane:
             deferrals=self.deferrals,
             wakes=self.wakes,
             provider=self.provider,
+            is_prometheus_down=self.autoscaling.sources.is_prometheus_down,
             notifier=self.notifier,
             acting=self.acting,
             holder=self.holder,
@@ -518,7 +526,9 @@ class Plane:
             every += self.neighbours.subscriptions()
         assigned, scaling = (None, None) if self.shards is None else (self.shards.fence, self.shards.autoscaler_fence)
         every += self._worker_pool()
-        every += self.autoscaling.subscriptions(self._pausing, lambda name: self.loop.states[name].took_s, scaling)
+        every += self.autoscaling.subscriptions(
+            self._pausing, lambda name: self.loop.states[name].took_s, scaling, self._sample_load
+        )
         if settings.fleet_reconciler:
             interval = settings.fleet_reconciler_interval
             every.append(Subscription(name=RECONCILER, interval_s=interval, run=self._reconcile, assigned=assigned))
@@ -544,6 +554,9 @@ class Plane:
             return sizer.run() if self.loop.states[EXECUTOR].leader else None
 
         return [Subscription(name=TOPOLOGY, interval_s=1.0, run=run, leased=False, vital=False)]
+
+    def _sample_load(self) -> None:
+        self.trends.sample_load()  # which is built after the passes
 
     def _observe_host(self, publisher: Publisher, interval_s: float, _: LeaseFence | None) -> bool:
         """Publish this host's services, and observe the others too unless the reconciler does so as often."""
@@ -724,6 +737,7 @@ class Plane:
             self.gate,
             self.refusal,
             self.components.updates.registry,
+            self.components.updates.controller.on_request,
             acting=self.acting,
         )
         self.wishes = OverrideOperations(
@@ -736,10 +750,13 @@ class Plane:
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
         self.trends = Trends(self._time, self.store, self.configuration, self.fleet, self.autoscaling.standing)
         self.replicas = Replicas(self._time, self.store, self.configuration, self.fleet, self._substrates.usage)
+        self.strips, self.releases = Strips(self.store, self.trends), FleetReleases(self.store)
+        self.activity, self.stories = Activity(self.store, self.configuration), Stories(self.store, self.configuration)
+        self.budgets = Budgets(self.store, self.configuration)
         self.sessions = Sessions(self.store, self._fleet_id)
         self.public_url = str(settings.fleet_public_url or "")
-        self.versions = VersionViews(self.store, self.configuration, self.fleet)
-        self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours)
+        self.versions = VersionViews(self.store, self.configuration, self.fleet, self._substrates.settings_of)
+        self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours, self._substrates.log_reader)
         self.rulings = RulingExplainer(
             self.store, self.configuration, self.sightings, self.proposing, self.deferrals, acting=self.acting
         )

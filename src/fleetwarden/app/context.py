@@ -47,6 +47,7 @@ class ComponentContext:
     deferrals: ProposalFilter
     wakes: Wakeups
     provider: ScalingSignalProvider
+    is_prometheus_down: Callable[[], bool]
     push: ReconcileTrigger
     notifier: Notifier
     acting: frozenset[str]  # the substrates that really act

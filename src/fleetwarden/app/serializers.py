@@ -11,13 +11,15 @@ from typing import TypeAlias, cast
 from fleetwarden.app.responses import core, fields
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Needed, OutboxRecord, Vote
 from fleetwarden.domain.blocks import Block
+from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import ObservedInstance
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.rollouts.summary import is_paused
 from fleetwarden.ports.evidence import StoredCapture
 from fleetwarden.ports.stores import Freeze, JournalEntry, StoredOverride, StoredReport, StoredToken, WorkItem
+from fleetwarden.wording.outputs import in_full, purpose_of, repaired_output, with_output
+from fleetwarden.wording.progress import is_paused
 
 __all__ = [
     "Item",
@@ -61,7 +63,7 @@ def decision(row: ActionDecision) -> core.Decision:
         "run": dict(row.request.run),
         "teams": list(row.request.teams),
         "aliases": list(row.request.aliases),
-        "request_reason": row.request.reason,
+        "request_reason": purpose_of(row.request),
         "group": row.request.group,
         "substrate": row.request.substrate,
         "direction": row.request.direction,
@@ -70,7 +72,7 @@ def decision(row: ActionDecision) -> core.Decision:
         "dry_run": row.request.dry_run,
         "evidence": {
             "observed_at": rfc3339(row.request.evidence.observed_at),
-            "reason": row.request.evidence.reason,
+            "reason": with_output(row.request.evidence.reason, repaired_output(row.request)),
             **row.request.evidence.facts,
         },
         "approval_id": None if row.approval_seq is None else show_id("A", row.approval_seq),
@@ -91,7 +93,7 @@ def approval(row: ActionApproval) -> core.Approval:
         "digest": row.digest,
         "decision_id": show_id("D", row.decision_seq),
         "reason": row.reason,
-        "request_reason": row.request.reason,
+        "request_reason": purpose_of(row.request),
         "waives": list(row.waives),
         "requested_by": row.request.requested_by,
         "token": row.request.token,
@@ -170,7 +172,7 @@ def record(row: OutboxRecord) -> core.Action:
         "finished_at": rfc3339(row.finished_at),
         "ok": None if row.outcome is None or row.outcome.unknown_outcome else row.outcome.ok,
         "code": None if row.outcome is None else row.outcome.code or None,
-        "detail": "" if row.outcome is None else row.outcome.detail,
+        "detail": "" if row.outcome is None else with_output(row.outcome.detail, row.outcome.output),
         "settled_by": row.settled_by or None,
         "note": row.note,
         "paused": row.state is OutboxState.RUNNING and row.rollout is not None and is_paused(row.rollout),
@@ -290,7 +292,7 @@ def instance(row: ObservedInstance) -> core.Instance:
         "status": row.status,
         "version": row.version,
         "started_at": rfc3339(row.started_at),
-        "detail": row.detail,
+        "detail": in_full(as_observed(row.detail, row.output)) if row.output else row.detail,
     }
 
 

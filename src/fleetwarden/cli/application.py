@@ -27,6 +27,25 @@ SECTIONS = {
     "Administration": "token db mcp retire uninstall",
 }
 OTHERS = "Audit log and records"
+_ALL = "fleetwarden.help_all"
+_ESSENTIAL = {  # for `--help`, which has to fit 24 lines of 80 characters
+    "status": "Show how your services are.",
+    "incidents": "Show what has failed, and what to do next.",
+    "approvals": "List, grant and reject the requests that wait for you.",
+    "updates": "List, deploy, skip or pause image updates.",
+    "logs": "Show a service's recent output.",
+    "restart": "Restart a service.",
+    "deploy": "Deploy a version of a service.",
+    "rollback": "Go back to an earlier version, with or without its data.",
+    "snapshots": "List, read or restore the copies of a service's data.",
+    "freeze": "Block or resume actions.",
+    "explain": "Say why a service was or was not acted on.",
+    "doctor": "Check the settings, the store and the plane.",
+}
+_FIRST_STEPS = {
+    "demo": "Try it on a demo fleet.",
+    "init, up": "Write a configuration, and run the plane.",
+}
 # By module below `commands`. It has each under its name or in its `GROUPS`, unless `_ATTRIBUTES` says otherwise.
 _COMMANDS = {
     "setup.demo": "demo",
@@ -101,6 +120,19 @@ class _TaskGroup(TyperGroup):
             ctx.fail(f"{option} takes one value, and was given several. Give it once, or run the command for each.")
         return name, command, rest
 
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Write the short help, unless `--help-all` was given."""
+        if ctx.meta.get(_ALL):
+            super().format_help(ctx, formatter)
+            return
+        self.format_usage(ctx, formatter)
+        for title, commands in (("Commands", _ESSENTIAL), ("Get started", _FIRST_STEPS)):
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(len("snapshots")), text) for name, text in commands.items()])
+        formatter.write_paragraph()
+        formatter.write_text("All commands and options: fleetwarden --help-all")
+        formatter.write_text("Help for one command: fleetwarden COMMAND --help")
+
     def format_options(self, ctx: Any, formatter: Any) -> None:
         rest = {name: command.short_help for name, command in self.commands.items() if not command.hidden}
         width = max(map(len, rest))
@@ -119,6 +151,13 @@ def _version(wanted: bool) -> None:
         raise typer.Exit
 
 
+def _help_all(ctx: typer.Context, wanted: bool) -> None:
+    if wanted:
+        ctx.meta[_ALL] = True
+        typer.echo(ctx.get_help())
+        raise typer.Exit
+
+
 def main(
     ctx: typer.Context,
     config: ConfigOption = None,
@@ -126,6 +165,9 @@ def main(
     token: TokenOption = None,
     _: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and exit.")
+    ] = False,
+    __: Annotated[
+        bool, typer.Option("--help-all", callback=_help_all, is_eager=True, help="Show all commands and exit.")
     ] = False,
 ) -> None:
     """Restart, scale, deploy and roll back services under policy, with approvals and an audit log.

@@ -22,11 +22,11 @@ from fleetwarden.controllers.admission.preconditions import (
     Subject,
     first_block,
 )
-from fleetwarden.controllers.execution.preflight import end_approval
+from fleetwarden.controllers.execution.preflight import end_approval, void_approval
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Step, require_claim
-from fleetwarden.controllers.state import releases
+from fleetwarden.controllers.state import releases, update_holds
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
@@ -50,14 +50,14 @@ from fleetwarden.domain.errors import Conflict, Refused
 from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.wording import headline
+from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.domain.notices import Told, approval_ended_notice
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
-from fleetwarden.domain.reconciliation.planner import undecidable, with_evidence
-from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.versions import unclear
+from fleetwarden.domain.reconciliation.planner import is_released_since, same_identity, undecidable, with_evidence
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.versions import unclear
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
@@ -69,7 +69,7 @@ log = structlog.get_logger(__name__)
 WORK_KIND = "approved_action"
 _Seen: TypeAlias = tuple[Service | None, ObservedService | None]  # a declaration and the observation made with it
 RETRY_S = 5.0  # while a freeze, rate limit or other action blocks a granted request
-_NEXT_REQUEST = "The new request follows within seconds: fleetwarden approvals list"
+_NEXT_REQUEST = f"The new request follows within seconds: {command_of(Verb.LIST_APPROVALS)}"
 
 
 class VoteResult(StrEnum):
@@ -134,7 +134,7 @@ class ApprovalService:
             block, ruling = first_block(context, subject, Stage.REVIEW), subject.ruling
             if block is not None and block.final:
                 approval_ended(tx, granted, block.reason)
-                end_approval(tx, granted, ApprovalState.VOIDED, f"not executed: {block.reason}")
+                void_approval(tx, granted, block.reason)
                 return VoteResult.VOIDED, tx.approvals.get(seq), block.reason
             assert ruling is not None
             tx.after_commit(self._wakes.reconciler(granted.request.target))
@@ -178,11 +178,11 @@ class ApprovalService:
         if not belongs_to_intent(approval):
             return
         if (reason := evidence_gone(tx, tx.intents.by_approval(approval.seq), self._validity)) is not None:
+            explain = command_of(Verb.EXPLAIN, approval.request.target)
             raise Conflict(
                 f"{approval.id} is not granted: {reason}",
                 code="evidence_gone",
-                hint=f"grant it when the load requires it again (fleetwarden explain {approval.request.target}); "
-                "otherwise it is withdrawn automatically",
+                hint=f"grant it when the load requires it again ({explain}); otherwise it is withdrawn automatically",
             )
 
     def show(self, seq: int) -> ActionApproval:
@@ -213,7 +213,9 @@ class ApprovalService:
                     releases.rollback_rejected(tx, name)
             note = f"rejected by {by}" + (f": {reason}" if reason else "")
             approval_ended(tx, current, f"{current.id} was {note}")
-            return tx.approvals.move(seq, came_from=current.status, to=ApprovalState.REJECTED, note=note)
+            rejected = tx.approvals.move(seq, came_from=current.status, to=ApprovalState.REJECTED, note=note)
+            update_holds.approval_ended(tx, rejected)
+            return rejected
 
         return self._store.transact("reject", run)
 
@@ -245,16 +247,9 @@ class ApprovalService:
                 else "granted, but not started in time"
             )
             approval_ended(tx, current, f"{current.id} expired: {note}")
-            tx.approvals.move(seq, came_from=current.status, to=ApprovalState.EXPIRED, note=note)
-            tx.journal.write(
-                topic="notice",
-                actor="gate",
-                subject=current.request.target,
-                severity="warning",
-                summary=f"{headline(current.request)} will not run, because its approval expired: {note}; "
-                f"request it again if it is still needed ({current.id})",
-                detail={**NoticeKind.APPROVAL.detail(), "approval": current.id},
-            )
+            expired = tx.approvals.move(seq, came_from=current.status, to=ApprovalState.EXPIRED, note=note)
+            update_holds.approval_ended(tx, expired)
+            tx.journal.notify(approval_ended_notice(current, Told.APPROVAL_EXPIRED, note))
             return 1
 
         return self._store.transact("expire", run)
@@ -308,7 +303,10 @@ class ApprovalService:
         if block is not None and block.final:
             return partial(self._withdraw, tx, approval, block.reason, allowed=False)
         needed = approval.needed if subject.ruling is None else context.quorum(approval, subject.ruling)
-        return None if needed == approval.needed else partial(self._change_quorum, context, approval, needed)
+        if needed != approval.needed:
+            return partial(self._change_quorum, context, approval, needed)
+        exceeded = _newly_exceeded(approval, subject.ruling)
+        return partial(tx.approvals.amend, approval.seq, blast=exceeded) if exceeded else None
 
     def _change_quorum(self, context: PolicyContext, approval: ActionApproval, needed: Needed) -> None:
         tx, self_approval = context.tx, context.configuration.policy.options.allow_self_approval
@@ -324,6 +322,8 @@ class ApprovalService:
             requeue_rollback(tx, approval.request)
         else:
             withdraw(tx, approval, f"withdrawn: {reason}", None)
+        if approval.request.is_manual:  # a controller's request ends with its incident, its alert or its load
+            tx.journal.notify(approval_ended_notice(approval, Told.APPROVAL_WITHDRAWN, reason))
 
     def drain(
         self, most: int, fence: LeaseFence | None = None, unready: Callable[[str], str | None] = lambda _: None
@@ -372,7 +372,7 @@ class ApprovalService:
         if row is not None and row.state in (IntentState.INTENT_ACCEPTED, IntentState.RECOVERY_PENDING):
             return 0
         if approval_granted(tx, current) is None:
-            end_approval(tx, current, ApprovalState.VOIDED, "not executed: the recommended count has changed")
+            void_approval(tx, current, "the recommended count has changed")
             return 0
         return 1
 
@@ -402,7 +402,7 @@ class ApprovalService:
             subject = _subject(current, seen)
             block, ruling = first_block(context, subject, Stage.GRANT), subject.ruling
             if block is not None and block.final:
-                end_approval(tx, current, ApprovalState.VOIDED, f"not executed: {block.reason}")
+                void_approval(tx, current, block.reason)
                 return Step.done(block.reason)
             if ruling is None or ruling.verdict is Verdict.DENY:
                 assert block is not None
@@ -486,6 +486,19 @@ def _subject(approval: ActionApproval, seen: _Seen) -> Subject:
     return Subject(with_evidence(approval.request, observed), declared=service, observed=observed, approval=approval)
 
 
+def _newly_exceeded(approval: ActionApproval, ruling: Ruling | None) -> str:
+    """Describe the blast radius if other actions have used it up since the request, so that one grant covers it too.
+
+    Return "" once somebody has voted, since that person has not seen it.
+    """
+    if ruling is None or "blast" not in ruling.queued_by or "blast" in approval.waives or approval.votes:
+        return ""
+    blast = ruling.numbers.get("blast")
+    if blast is None or blast["targets"] <= blast["max"]:  # the limit is that of a kind that the request implies
+        return ""
+    return f"it now also exceeds the blast radius of {blast['max']} targets within {blast['window_s']} s"
+
+
 def _unobserved(subject: Subject) -> str | None:
     """Return why the plane cannot execute a granted request with the observation that it has, or None."""
     if subject.request.kind not in ACTUATED_KINDS or executed_externally(subject.request):
@@ -504,6 +517,11 @@ def _conclusive(
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH:
         known = observed.status is not ServiceStatus.UNKNOWN and not unclear(observed)
         return observed if known and observed.presence in (Presence.STARTED, Presence.STOPPED_BY_US) else None
+    if is_released_since(request, observed):
+        return observed
+    if request.kind == Kind.ROLLBACK and request.is_manual:  # no grant could execute it on other containers
+        at_rest = observed.status is ServiceStatus.UP and not observed.stepping
+        return observed if at_rest and not same_identity(request, service, observed) else None
     if request.source != Source.RECONCILER:
         return None
     return observed if observed.status is ServiceStatus.UP or service.desired is DesiredState.STOPPED else None

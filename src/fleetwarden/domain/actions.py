@@ -14,12 +14,16 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
 
 __all__ = [
     "ACTUATED_KINDS",
     "APPLICATION",
+    "BY_APPROVER",
+    "FOR_S",
+    "IMPACT",
     "KNOWN_KINDS",
     "OBSERVING_KINDS",
     "PROPOSALS",
@@ -65,7 +69,10 @@ ACTUATED_KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kin
 OBSERVING_KINDS = frozenset({Kind.DIAGNOSE, Kind.NOTIFY, Kind.NOOP})  # change nothing
 KNOWN_KINDS = frozenset(Kind)
 _SCALE_REASONS = frozenset({"from_replicas", "direction", "signal", "value", "target"})  # params that only explain
-APPLICATION = "application"  # in a request's evidence: see `domain.rollouts.applications`
+APPLICATION = "application"  # in a request's evidence: see `domain.releases.applications`
+BY_APPROVER = "by_approver"  # in the evidence of a person's deploy of an update: that person has the role to approve it
+FOR_S = "for_s"  # in the params of a person's scale: how long its override lasts
+IMPACT = "impact"  # in a request's evidence: see `domain.reconciliation.impact`
 REMEDY = "remedy"  # in a request's evidence: see `domain.playbooks.remedies`
 PROPOSALS = frozenset({Kind.INVESTIGATE, Kind.FAILURE_GAP})  # manual tasks: a grant means that someone took it on
 
@@ -176,10 +183,17 @@ class ActionRequest(Record, gc=False):
 
     @property
     def application(self) -> JsonValue:
-        """The release of several services that it is a part of, or None. Of a person's, only a restore has one."""
-        restores = self.kind == Kind.ROLLBACK and ("snapshot" in self.params or self.source == Source.OPERATOR)
-        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or restores or self.is_remedy
+        """The release of several services that it is a part of, or None. A person's is an update or a restore."""
+        by_person = self.source == Source.OPERATOR and self.kind in (Kind.DEPLOY, Kind.ROLLBACK)
+        restores = self.kind == Kind.ROLLBACK and "snapshot" in self.params
+        own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or by_person or restores or self.is_remedy
         return self.evidence.facts.get(APPLICATION) if own else None
+
+    @property
+    def lasting_effect(self) -> str:
+        """The lasting effect of the action, or "" if its kind and parameters already show that effect."""
+        impact = self.evidence.facts.get(IMPACT)
+        return str(impact.get("lasts", "")) if isinstance(impact, Mapping) else ""
 
     def with_fact(self, name: str, value: JsonValue) -> ActionRequest:
         """Return a copy whose evidence also has this fact."""
@@ -286,7 +300,10 @@ class LeaseFence(Record, gc=False):
 
 
 class Outcome(Record):
-    """An actuator's result: exactly one of success, refusal (`ok` false) or `unknown_outcome`."""
+    """An actuator's result: exactly one of success, refusal (`ok` false) or `unknown_outcome`.
+
+    `notes` continue the `detail`, and become a part of it when the outcome is stored. `output` quotes a program.
+    """
 
     ok: bool
     dry_run: bool = False
@@ -294,6 +311,8 @@ class Outcome(Record):
     code: str = ""  # machine-readable, at most 64 characters; empty when ok
     unknown_outcome: bool = False
     evidence: Mapping[str, JsonValue] = {}
+    notes: tuple[Reason, ...] = ()
+    output: str = ""
 
     def __post_init__(self) -> None:
         if self.ok and self.unknown_outcome:

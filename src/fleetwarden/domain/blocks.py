@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from enum import Enum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, rfc3339
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
 
 __all__ = ["CAUSES", "ON_REQUEST_ONLY", "Block", "Cause", "CauseInfo", "Disposition"]
@@ -72,101 +73,96 @@ class Disposition(Enum):
 
 
 class CauseInfo(Record):
-    """A cause's disposition, the condition that ends it, and the command that brings that about or shows how.
+    """A cause's disposition, the condition that ends it, and the step that brings that about or shows how.
 
-    Both texts are templates for `{service}`, `{kind}`, `{ref}` and `{until}`. A request that is made only once, such as
-    a watch's rollback, is not decided while a cause `postpones` it. A repair that stays blocked is notified if the
-    cause `needs_person`.
+    The condition is a template for `{service}`, `{kind}`, `{ref}` and `{until}`. A request that is made only once,
+    such as a watch's rollback, is not decided while a cause `postpones` it. A repair that stays blocked is notified if
+    the cause `needs_person`.
     """
 
     condition: str
-    command: str = "fleetwarden explain {service}"
+    verb: Verb = Verb.EXPLAIN
     disposition: Disposition = Disposition.WAIT
     postpones: bool = False
     needs_person: bool = True
 
 
-_PROPOSE = "fleetwarden action propose {kind} {service}"
-_GRANT = "fleetwarden approvals grant {ref}"
-_RULES = "fleetwarden policy explain {kind} {service}"
 _REJECT = Disposition.REJECT
 
 CAUSES: Mapping[Cause, CauseInfo] = {
-    Cause.FREEZE: CauseInfo(condition="the freeze ends", command="{ref}", postpones=True),
-    Cause.FREEZE_FILE: CauseInfo(condition="{ref} no longer exists", command="remove the FREEZE file", postpones=True),
-    Cause.RESTORED: CauseInfo(
-        condition="the restored database is released", command="fleetwarden db release --reason …", postpones=True
-    ),
+    Cause.FREEZE: CauseInfo(condition="the freeze ends", verb=Verb.LIFT_FREEZE, postpones=True),
+    Cause.FREEZE_FILE: CauseInfo(condition="{ref} no longer exists", verb=Verb.REMOVE_FREEZE_FILE, postpones=True),
+    Cause.RESTORED: CauseInfo(condition="the restored database is released", verb=Verb.RELEASE_STORE, postpones=True),
     Cause.BREAKER: CauseInfo(
         condition="the storm ends, after 5 stable minutes or by hand",
-        command="fleetwarden storm clear --reason …",
+        verb=Verb.CLEAR_BREAKER,
         postpones=True,
     ),
     Cause.FORBIDDEN: CauseInfo(
-        condition="a rule in the policy gives {kind} on {service} another tier", command=_RULES, disposition=_REJECT
+        condition="a rule in the policy gives {kind} on {service} another tier",
+        verb=Verb.EXPLAIN_POLICY,
+        disposition=_REJECT,
     ),
     Cause.RATE: CauseInfo(
         condition="the time is after {until}, the limit is raised, or an administrator passes it",
-        command=f"{_PROPOSE} --break-glass --reason …",
+        verb=Verb.BREAK_GLASS,
     ),
-    Cause.PENDING_LIMIT: CauseInfo(
-        condition="a pending approval is approved or rejected", command="fleetwarden approvals list"
+    Cause.PENDING_LIMIT: CauseInfo(condition="a pending approval is approved or rejected", verb=Verb.LIST_APPROVALS),
+    Cause.RATE_ZERO: CauseInfo(
+        condition="the rate limit of {kind} on {service} is raised from 0", verb=Verb.EXPLAIN_POLICY
     ),
-    Cause.RATE_ZERO: CauseInfo(condition="the rate limit of {kind} on {service} is raised from 0", command=_RULES),
-    Cause.APPROVAL: CauseInfo(condition="an approver grants it", command=_GRANT),
+    Cause.APPROVAL: CauseInfo(condition="an approver grants it", verb=Verb.GRANT),
     Cause.WINDOW: CauseInfo(
-        condition="the maintenance window opens at {until}, or an approver grants it", command=_GRANT
+        condition="the maintenance window opens at {until}, or an approver grants it", verb=Verb.GRANT
     ),
     Cause.LIMIT: CauseInfo(
-        condition="it fits the blast radius and min_healthy, or an approver grants it", command=_GRANT
+        condition="it fits the blast radius and min_healthy, or an approver grants it", verb=Verb.GRANT
     ),
-    Cause.POLICY_ERROR: CauseInfo(condition="the policy overrides can be read again", command="fleetwarden status"),
+    Cause.POLICY_ERROR: CauseInfo(condition="the policy overrides can be read again", verb=Verb.STATUS),
     Cause.MALFORMED: CauseInfo(condition="the request is well-formed", disposition=_REJECT),
     Cause.OTHER_WRITER: CauseInfo(
         condition="this plane takes over the count",
-        command="fleetwarden handover {service} --to native",
+        verb=Verb.HAND_OVER,
         disposition=_REJECT,
     ),
     Cause.QUARANTINE: CauseInfo(
         condition="another version is declared, or the quarantine is cleared",
-        command="fleetwarden quarantine clear {service} --reason …",
+        verb=Verb.CLEAR_QUARANTINE,
         disposition=_REJECT,
     ),
     Cause.UNVERIFIED: CauseInfo(
-        condition="the version has passed its watch where the rule requires it", command=_RULES, postpones=True
+        condition="the version has passed its watch where the rule requires it",
+        verb=Verb.EXPLAIN_POLICY,
+        postpones=True,
     ),
     Cause.CONTRACT: CauseInfo(condition="the scaling contract of {service} has room for the count"),
     Cause.BOUNDS: CauseInfo(condition="the bounds or quota of {service} allow the count", disposition=_REJECT),
     Cause.BACKOFF: CauseInfo(
         condition="the time is after {until}, its declaration changes, or an operator requests it",
-        command=f"{_PROPOSE} --reason …",
+        verb=Verb.REQUEST,
     ),
     Cause.REJECTED: CauseInfo(
         condition="the time is after {until}, its declaration changes, or an operator requests it",
-        command=f"{_PROPOSE} --reason …",
+        verb=Verb.REQUEST,
     ),
-    Cause.DEPENDENCY: CauseInfo(condition="its dependency {ref} is ready", command="fleetwarden explain {ref}"),
-    Cause.DEPENDANT: CauseInfo(condition="its dependant {ref} has stopped", command="fleetwarden explain {ref}"),
-    Cause.ROLLBACK: CauseInfo(condition="it is rolled back", command="fleetwarden rollback {service} --reason …"),
-    Cause.DRIFT: CauseInfo(
-        condition="the external change is adopted or reverted", command="fleetwarden reassert {service}"
-    ),
-    Cause.INCURABLE: CauseInfo(condition="the reported cause is removed", command="fleetwarden logs {service}"),
-    Cause.ON_REQUEST: CauseInfo(condition="an operator requests it", command=f"{_PROPOSE} --reason …"),
-    Cause.UNKNOWN_OUTCOME: CauseInfo(
-        condition="the outcome of {ref} is settled", command="fleetwarden recover settle {ref} --as … --reason …"
-    ),
-    Cause.NOT_READY: CauseInfo(condition="the plane's dependencies are healthy", command="fleetwarden doctor"),
+    Cause.DEPENDENCY: CauseInfo(condition="its dependency {ref} is ready"),
+    Cause.DEPENDANT: CauseInfo(condition="its dependant {ref} has stopped"),
+    Cause.ROLLBACK: CauseInfo(condition="it is rolled back", verb=Verb.ROLL_BACK),
+    Cause.DRIFT: CauseInfo(condition="the external change is adopted or reverted", verb=Verb.REASSERT),
+    Cause.INCURABLE: CauseInfo(condition="the reported cause is removed", verb=Verb.LOGS),
+    Cause.ON_REQUEST: CauseInfo(condition="an operator requests it", verb=Verb.REQUEST),
+    Cause.UNKNOWN_OUTCOME: CauseInfo(condition="the outcome of {ref} is settled", verb=Verb.SETTLE),
+    Cause.NOT_READY: CauseInfo(condition="the plane's dependencies are healthy", verb=Verb.DOCTOR),
     Cause.UNSUPPORTED: CauseInfo(condition="the substrate of {service} can execute {kind}", disposition=_REJECT),
-    Cause.REGISTRY: CauseInfo(condition="the registry is valid", command="fleetwarden validate"),
-    Cause.UNOBSERVED: CauseInfo(condition="{service} can be observed", command="fleetwarden doctor"),
+    Cause.REGISTRY: CauseInfo(condition="the registry is valid", verb=Verb.VALIDATE),
+    Cause.UNOBSERVED: CauseInfo(condition="{service} can be observed", verb=Verb.DOCTOR),
     Cause.BUSY: CauseInfo(condition="{ref} can no longer take effect", needs_person=False),
     Cause.STALE: CauseInfo(condition="{service} is observed again", needs_person=False),
     Cause.COOLDOWN: CauseInfo(condition="the time is after {until}", needs_person=False),
     Cause.COOLDOWN_UNKNOWN: CauseInfo(condition="the store's clock passes the time of the last scaling"),
     Cause.PINNED: CauseInfo(
         condition="no override or stop pins the count",
-        command="fleetwarden override clear {service}",
+        verb=Verb.CLEAR_OVERRIDE,
         disposition=Disposition.SUPERSEDE,
     ),
     Cause.LOAD_CHANGED: CauseInfo(condition="the load requires that count again", needs_person=False),
@@ -179,6 +175,7 @@ CAUSES: Mapping[Cause, CauseInfo] = {
 class Block(Record, gc=False):
     """Why an action of `kind` on `service` cannot go ahead.
 
+    `reason` names only the obstacle, so that it fits a denial and a wait alike.
     `until` is when a timed block ends. `ref` names what blocks it: an approval, an action, another service or a file.
     For freezes, which have no ids, it is the command that lifts them.
     """
@@ -195,31 +192,32 @@ class Block(Record, gc=False):
         return CAUSES[self.cause]
 
     @property
-    def text(self) -> str:
-        """Its reason, for a sentence that already says that the action is blocked."""
-        return self.reason.removeprefix("denied, ")
-
-    @property
     def final(self) -> bool:
         """Whether it ends the request, with its approval and intent."""
         return self.info.disposition in (Disposition.REJECT, Disposition.SUPERSEDE)
 
     @property
+    def verb(self) -> Verb:
+        """The step that ends the block, or that shows how to."""
+        is_unrequested = self.info.verb is Verb.GRANT and not self.ref  # there is no approval to grant yet
+        return Verb.LIST_APPROVALS if is_unrequested else self.info.verb
+
+    @property
+    def subject(self) -> str:
+        """The service that the step is about."""
+        return self.ref if self.cause in (Cause.DEPENDENCY, Cause.DEPENDANT) else self.service
+
+    @property
     def command(self) -> str:
-        """The command that ends the block, or that shows how to."""
-        if self.info.command == _GRANT and not self.ref:  # its approval has not been requested yet
-            return "fleetwarden approvals list"
-        return self._filled(self.info.command)
+        """The command of that step."""
+        return command_of(self.verb, self.subject, kind=self.kind, ref=self.ref)
 
     @property
     def condition(self) -> str:
         """The condition that ends the block."""
-        return self._filled(self.info.condition)
+        return self.info.condition.format(service=self.service, kind=self.kind, ref=self.ref, until=rfc3339(self.until))
 
     @property
     def remedy(self) -> str:
         """The condition that ends the block, with its command."""
         return f"{self.condition} ({self.command})"
-
-    def _filled(self, template: str) -> str:
-        return template.format(service=self.service, kind=self.kind, ref=self.ref, until=rfc3339(self.until))

@@ -32,6 +32,7 @@ __all__ = [
     "StaleRevision",
     "StoreUnavailable",
     "TargetBusy",
+    "Throttled",
 ]
 
 
@@ -109,6 +110,14 @@ class Retryable(FleetError):
     """A transient failure with no side effect. The call may be retried a bounded number of times."""
 
     code = "retryable"
+
+
+class Throttled(Retryable):
+    """The server has asked for a pause."""
+
+    def __init__(self, message: str, retry_after_s: float = 0.0) -> None:  # a copy passes only the message
+        super().__init__(message)
+        self.retry_after_s = retry_after_s
 
 
 class StoreUnavailable(Retryable):

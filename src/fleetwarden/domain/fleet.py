@@ -7,7 +7,7 @@ replicas. A missing observation is its own state, never zero or down.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from functools import cached_property, lru_cache
 from typing import ClassVar, Protocol, Self
@@ -55,6 +55,7 @@ __all__ = [
     "Upstream",
     "VersionSpec",
     "Wish",
+    "probe_output",
 ]
 
 
@@ -513,8 +514,9 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     started_at: Micros | None = None
     identity: str = ""  # distinguishes this instance from its replacements
     key: str = ""
-    definition: str = ""  # digest of the definition that it was started by, where known; see `domain.rollouts.versions`
+    definition: str = ""  # digest of the definition that it was started by, where known; see `domain.releases.versions`
     detail: str = ""  # e.g. "exited with code 1", "exit unknown", "HTTP 503"
+    output: str = ""  # the last line of the failed health check that `detail` reports, redacted
     unready: bool = False  # down only because it lost readiness while it kept running, as under overload
     incurable: bool = False  # not ready for a reason, given in `detail`, that a restart cannot cure
     check_unproven: bool = False  # down only by a health check that has never passed, and so may be wrong
@@ -533,6 +535,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     recovering: bool = False  # its data, within a run that has been ready
     reports_recovery: bool = False  # its probe or its log says that it is recovering its data, also in a start
     start_period_s: float = 0.0  # the time for a start that its user has declared to the platform
+    resumed: bool = False  # the plane has begun this run, after it copied the data for the release of a dependant
     unchecked: bool = False  # no health check of it is known, so it may be up as soon as it runs
     left_exited: bool = False  # it is no job, has exited, and is restarted only on request
     disconnected: bool = False  # down for a lost network, which says nothing about its revision
@@ -548,7 +551,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
 
 
 class Listening(Record):
-    """How a revision has answered the port probe. See `domain.rollouts.serving`."""
+    """How a revision has answered the port probe. See `domain.watches.serving`."""
 
     revision: Revision
     ports: Mapping[int, int]  # those that it listens on, each with the status of `GET /`, or 0 without HTTP
@@ -561,7 +564,7 @@ class Listening(Record):
 
 
 class RestorePoint(Record, gc=False):
-    """The effect of a rollback to a revision. See `domain.rollouts.restoring`.
+    """The effect of a rollback to a revision. See `domain.releases.restoring`.
 
     One whose definition is a prefix of a running revision's stands for all others with that prefix that are not listed.
     """
@@ -569,6 +572,12 @@ class RestorePoint(Record, gc=False):
     revision: Revision
     obstacle: str = ""  # why it cannot be made, with the next step
     note: str = ""  # what it restores besides the version, or leaves as it is
+
+
+def probe_output(replicas: Iterable[ObservedInstance]) -> str:
+    """Return the output of a failed health check, if such checks explain all of these replicas that are not up."""
+    outputs = [each.output for each in replicas if each.status is not InstanceStatus.UP]
+    return outputs[0] if outputs and all(outputs) else ""
 
 
 class ObservedService(Record, gc=False):
@@ -589,6 +598,8 @@ class ObservedService(Record, gc=False):
     since: Micros | None = None  # since when it has this status, where known
     writer: str = ""  # who last set its wanted count, version or stop, where known
     version_writer: str | None = None  # who last set its version, where that is known separately
+    released_by: str = ""  # the other tool that last changed the definition of its replicas, where known
+    synced_by: str = ""  # the GitOps controller that owns the workload, if one does
     uid: str = ""  # changes when the workload is deleted and created again under the same name
     generation: int | None = None  # rises with each change of the workload's specification
     precondition: str = ""  # opaque token for a conditional write, passed to the actuator in `ActuationCall.observed`
@@ -612,6 +623,7 @@ class ObservedService(Record, gc=False):
     image: RunningImage | None = None  # always reported for a service that follows a registry
     # For such a service: the image that its own files name now, such as its Compose file, or "" if that is unknown.
     named_image: str = ""
+    shell_variable: str = ""  # if that image has the default of a variable: how to make the files name the running tag
     reading_files: bool = False  # those files have changed, and are still being resolved
     application: str = ""  # identifies its Compose project or Swarm stack
     siblings: tuple[str, ...] = ()  # the selectors of the other workloads there that run its image
@@ -623,6 +635,8 @@ class ObservedService(Record, gc=False):
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
     restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
     snapshots: tuple[str, ...] | None = None  # the ids of the stored copies of its data, where those are known
+    databases: tuple[str, ...] = ()  # those that a deploy would copy too, unless they have other users
+    lost_snapshots: tuple[str, ...] = ()  # the ids of the copies that something other than the plane has removed
     snapshot_paths: tuple[str, ...] = ()  # those that a deploy would copy
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
     pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled

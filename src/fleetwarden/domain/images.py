@@ -25,7 +25,6 @@ __all__ = [
     "same_repository",
     "same_tag",
     "unpinned",
-    "version_label",
     "with_image_id",
 ]
 
@@ -151,12 +150,6 @@ def with_image_id(version: str, definition: str) -> str:
     """For a text about a tag that another tool may have moved. `rollouts.names` has the short name of the result."""
     image = image_in(definition).removeprefix("sha256:")
     return f"{version}@{image}" if image and "@" not in version and parse_reference(version) else version
-
-
-def version_label(labels: Mapping[str, str]) -> str:
-    """An image's own version, which one that is inherited from Ubuntu's base image is not."""
-    version = image_label(labels, "version")
-    return "" if image_label(labels, "ref.name") == "ubuntu" and version.endswith((".04", ".10")) else version
 
 
 def image_label(labels: Mapping[str, str], name: str) -> str:

@@ -1,7 +1,8 @@
 """State machines: one transition table per lifecycle.
 
-Every stored state is an enum here, and any transition missing from its table raises. The tables should match the
-protocol model, plus the states it omits because they never call an actuator: prepared, abandoned and simulated.
+Every stored state is an enum with a table, here or beside its record. Any transition missing from its table raises.
+The tables should match the protocol model, plus the states it omits because they never call an actuator: prepared,
+abandoned and simulated.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from fleetwarden.domain.errors import IllegalMove
 
 __all__ = [
     "APPROVAL",
+    "COURSE",
     "DATA",
     "DIRECTION",
     "FAULT",
@@ -26,6 +28,7 @@ __all__ = [
     "RELEASE",
     "WORK",
     "ApprovalState",
+    "Course",
     "DataState",
     "Direction",
     "FaultState",
@@ -102,6 +105,13 @@ class Phase(StrEnum):
     SUPERSEDED = "superseded"
 
 
+class Course(StrEnum):
+    """Which revisions the members of an application's release are to end on."""
+
+    FORWARD = "forward"  # the new ones
+    BACK = "back"  # the earlier ones: a member has gone back, so no other is kept unless a person wants it
+
+
 class DataState(StrEnum):
     """What a release or its rollback has done to an application's data."""
 
@@ -110,7 +120,6 @@ class DataState(StrEnum):
     CHANGED = "changed"  # a job or the first replacement has begun, and no new replica has served
     RESUMED = "resumed"  # somebody has started an old replica, whose writes the snapshot lacks
     IN_USE = "in_use"  # a new replica may have served, so only an approved rollback restores the snapshot
-    AWAITING_RESTORE = "awaiting_restore"  # another member of the application has begun the rollback's restore
     RESTORING = "restoring"  # the data may be half restored
     RESTORED = "restored"
     NOT_RESTORED = "not_restored"  # the snapshot is gone, and the restore has changed nothing
@@ -214,6 +223,7 @@ RELEASE: Lifecycle[Phase] = Lifecycle(
         _P.FAILED: frozenset({_P.ROLLED_BACK, _P.KEPT, _P.SUPERSEDED}),
     },
 )
+COURSE: Lifecycle[Course] = Lifecycle("application", {Course.FORWARD: frozenset({Course.BACK})})
 _F = FaultState
 FAULT: Lifecycle[FaultState] = Lifecycle(
     "fault",
@@ -234,9 +244,7 @@ DATA: Lifecycle[DataState] = Lifecycle(
         _D.CHANGED: frozenset({_D.RESUMED, _D.IN_USE, _D.RESTORING, _D.ACCEPTED}),
         _D.RESUMED: frozenset({_D.IN_USE}),
         # A rollback starts here. It skips RESTORING if its service has no data of its own.
-        _D.IN_USE: frozenset({_D.AWAITING_RESTORE, _D.RESTORING, _D.RESTORED, _D.OVERRULED}),
-        # Back to IN_USE if the other member finds that its snapshot is gone.
-        _D.AWAITING_RESTORE: frozenset({_D.IN_USE, _D.RESTORING, _D.RESTORED, _D.ACCEPTED}),
+        _D.IN_USE: frozenset({_D.RESTORING, _D.RESTORED, _D.ACCEPTED, _D.OVERRULED}),
         _D.RESTORING: frozenset({_D.RESTORED, _D.NOT_RESTORED, _D.ACCEPTED}),
         _D.RESTORED: frozenset({_D.OVERRULED}),
         _D.ACCEPTED: frozenset({_D.OVERRULED}),

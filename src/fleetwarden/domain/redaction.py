@@ -15,27 +15,25 @@ from fleetwarden.domain.secret_values import SECRET_WORD, argument_variables, se
 from fleetwarden.domain.word_shapes import mask_by_shape
 
 __all__ = [
-    "LAST_OUTPUT",
+    "LONG_LINE_MAX",
     "MASK",
     "OUTPUT_LABEL",
-    "PROBE_OUTPUT",
     "harmless_words",
     "redact",
     "redact_error",
     "redact_output",
     "redacted_tail",
-    "split_output",
     "unmasked_tail",
     "withheld",
-    "without_output",
+    "without_colours",
 ]
 
 MASK = "***"
-LAST_OUTPUT, PROBE_OUTPUT = "last output: ", "health check failed: "  # each introduces output within a sentence
 OUTPUT_LABEL = "fleetwarden.output"  # "true" shows the output of a workload whose secrets cannot be read
 _IN_TEXT = re.compile(r"[\t\xa0\xad\u1680\u2000-\u200a\u200c\u200d\u202f\u205f\u3000]")  # spaces and joiners
 _SHORTENED_MIN = 256  # bytes
 _LINE_MAX = 4096  # characters scanned and kept per line
+LONG_LINE_MAX = 16_384  # the same for a person who reads a log; the patterns must span a whole line of this length
 _NAMED = rf"(?:[A-Za-z0-9]+[_.-])*{SECRET_WORD}"
 # Suffix of a secret name. In a compound word it matches only before `=` or a quote, which spares `InvalidToken:
 # expired`.
@@ -60,24 +58,24 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     # headers, up to the end of a quoted value or of the line
     (
         ("authorization",),
-        re.compile(r"(?i)\b((?:proxy-)?authorization[\"']?\s{0,8}[:=]\s{0,8}[\"']?)[^\"'\r\n]{1,4096}"),
+        re.compile(r"(?i)\b((?:proxy-)?authorization[\"']?\s{0,8}[:=]\s{0,8}[\"']?)[^\"'\r\n]{1,16384}"),
         rf"\1{MASK}",
     ),
     (
         ("cookie",),
-        re.compile(r"(?i)\b((?:set-)?cookie[\"']?\s{0,8}[:=]\s{0,8}[\"']?)[^\"'\r\n]{1,4096}"),
+        re.compile(r"(?i)\b((?:set-)?cookie[\"']?\s{0,8}[:=]\s{0,8}[\"']?)[^\"'\r\n]{1,16384}"),
         rf"\1{MASK}",
     ),
-    (("bearer", "basic"), re.compile(r"(?i)\b(bearer|basic)\s{1,8}[A-Za-z0-9._~+/=-]{8,4096}"), rf"\1 {MASK}"),
+    (("bearer", "basic"), re.compile(r"(?i)\b(bearer|basic)\s{1,8}[A-Za-z0-9._~+/=-]{8,16384}"), rf"\1 {MASK}"),
     # NAME=value, "name": "value", --name value
-    (_NAMES, re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})\"[^\"]{{0,4096}}\""), rf'\1\2"{MASK}"'),
-    (_NAMES, re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})'[^']{{0,4096}}'"), rf"\1\2'{MASK}'"),
+    (_NAMES, re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})\"[^\"]{{0,16384}}\""), rf'\1\2"{MASK}"'),
+    (_NAMES, re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})'[^']{{0,16384}}'"), rf"\1\2'{MASK}'"),
     (
         _NAMES,
-        re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})(?![\"'\s])[^\s,;&\"']{{1,4096}}"),
+        re.compile(rf"(?i)({_ENDS})([\"']?\s{{0,8}}[:=]\s{{0,8}})(?![\"'\s])[^\s,;&\"']{{1,16384}}"),
         rf"\1\2{MASK}",
     ),
-    (_NAMES, re.compile(rf"(?i)(--{_NAMED})\s{{1,8}}[^\s-][^\s]{{0,4096}}"), rf"\1 {MASK}"),
+    (_NAMES, re.compile(rf"(?i)(--{_NAMED})\s{{1,8}}[^\s-][^\s]{{0,16384}}"), rf"\1 {MASK}"),
     # compound options such as --requirepass, as in an engine's error that quotes a command
     (
         _NAMES,
@@ -91,20 +89,20 @@ _RULES: tuple[tuple[tuple[str, ...], re.Pattern[str], str], ...] = (
     ),
     # known formats: our own tokens, JSON web tokens, well-known prefixes, keys
     (("fw_",), re.compile(r"\bfw_[A-Za-z0-9_-]{8,512}"), f"fw_{MASK}"),
-    (("eyj",), re.compile(r"\beyJ[A-Za-z0-9_-]{8,4096}\.[A-Za-z0-9_-]{4,4096}\.[A-Za-z0-9_-]{0,4096}"), MASK),
+    (("eyj",), re.compile(r"\beyJ[A-Za-z0-9_-]{8,16384}\.[A-Za-z0-9_-]{4,16384}\.[A-Za-z0-9_-]{0,16384}"), MASK),
     (
         ("gh", "glpat", "xox", "sk-", "sk_", "akia"),
         re.compile(r"\b(?:gh[pousr]_|github_pat_|glpat-|xox[abprs]-|sk-|sk_live_|AKIA)[A-Za-z0-9_-]{10,512}"),
         MASK,
     ),
-    (("private key",), re.compile(r"-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----.{0,4096}"), MASK),
+    (("private key",), re.compile(r"-----BEGIN [A-Z ]{0,40}PRIVATE KEY-----.{0,16384}"), MASK),
 )
 
 
-def redact(line: str) -> str:
-    """Mask likely secrets, replace control characters and truncate the line to 4,096 characters."""
-    if len(line) > _LINE_MAX:
-        line = line[:_LINE_MAX] + "…"
+def redact(line: str, line_max: int = _LINE_MAX) -> str:
+    """Mask likely secrets, replace control characters and truncate the line, by default to 4,096 characters."""
+    if len(line) > line_max:
+        line = line[:line_max] + "…"
     low = line.lower()
     for hints, pattern, masked in _RULES:
         if any(hint in low for hint in hints):
@@ -114,17 +112,23 @@ def redact(line: str) -> str:
     return "".join(char if char.isprintable() or _IN_TEXT.match(char) else "�" for char in line)
 
 
-def redact_output(lines: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
-    """Yield redacted output lines, last line first.
+def redact_output(
+    lines: Sequence[str], environment: Mapping[str, str], only: Sequence[int] | None = None, line_max: int = _LINE_MAX
+) -> Iterator[str]:
+    """Yield redacted output lines, or `only` those with these indexes, last line first.
 
     Also masks private key bodies and the secrets among the `environment` values, which per-line patterns miss.
     Colour codes are stripped first because they can separate a name from its value.
     """
     search = SecretSearch(secret_values(environment) if lines else ())
     hidden = _within_keys(lines)
-    for index in reversed(range(len(lines))):
-        line = MASK if index in hidden else _COLOUR.sub("", lines[index])
-        yield redact(search.replace(line, MASK))
+    for index in reversed(range(len(lines)) if only is None else only):
+        line = MASK if index in hidden else without_colours(lines[index])
+        yield redact(search.replace(line, MASK), line_max)
+
+
+def without_colours(line: str) -> str:
+    return _COLOUR.sub("", line) if "\x1b" in line else line
 
 
 def redact_error(error: str, command: Sequence[str], environment: Mapping[str, str]) -> str:
@@ -168,20 +172,6 @@ def withheld(remedy: str = "") -> str:
     return (
         f"output withheld, since its secrets cannot be read; {remedy and f'{remedy}, or '}label it {OUTPUT_LABEL}=true"
     )
-
-
-def split_output(text: str) -> tuple[str, str]:
-    """The text before it quotes a program's last output, and that output."""
-    before, found, output = text.partition(LAST_OUTPUT)
-    return (re.sub(r"[.;] (?:[Ii]ts )?$", "", before), output) if found else (text, "")
-
-
-def without_output(text: str) -> str:
-    """The text up to where it quotes a program. Output can contain anything, so its end cannot be recognised."""
-    for label in (LAST_OUTPUT, PROBE_OUTPUT):
-        before, found, _ = text.partition(label)
-        text = f"{before}{label}{MASK}" if found else text
-    return text
 
 
 def _within_keys(lines: Sequence[str]) -> set[int]:

@@ -7,6 +7,7 @@ from enum import IntEnum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import DataState, Direction, OldCopy
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, WayOut
 
@@ -37,6 +38,8 @@ class Verb(StrEnum):
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
     BACK_UP = auto()  # create the backup's run, or start it
     STOP_ALL = auto()  # stop every replica that is not replaced yet
+    STOP_DATABASES = auto()  # stop the application's own database servers, once all its members have stopped
+    START_DATABASES = auto()
     RUN_TASK = auto()  # start the `Task` that `Step.job` names
     TIDY = auto()  # remove what a task has left
     START_ALL = auto()  # start the stopped replicas again
@@ -54,7 +57,9 @@ class Verb(StrEnum):
     RESTORE = auto()  # put the old copy of a replica back; this touches no data, unlike `Task.RESTORE`
 
 
-SNAPSHOT_VERBS = frozenset({Verb.STOP_ALL, Verb.RUN_TASK, Verb.TIDY, Verb.START_ALL})
+SNAPSHOT_VERBS = frozenset(
+    {Verb.STOP_ALL, Verb.STOP_DATABASES, Verb.RUN_TASK, Verb.TIDY, Verb.START_DATABASES, Verb.START_ALL}
+)
 
 
 class Task(StrEnum):
@@ -101,10 +106,10 @@ class Step(Record):
 
 
 class Halt(Record):
-    """Why a rollout replaces no further replica."""
+    """Why a rollout replaces no further replica. `code` becomes that of its outcome."""
 
     code: str
-    reason: str
+    reason: Reason
 
 
 class Rejection(Record):
@@ -189,7 +194,6 @@ class Rollout(Record):
     halt: Halt | None = None
     wait: Wait | None = None  # a stalled wait also lasts through the retry of its step
     waiting_since: Mapping[WaitReason, Micros] = {}  # for waits with a time limit, until a replacement ends
-    notified: tuple[int, WaitReason] | None = None  # `steps` and the reason when people were last told of a stall
 
     # Its steps
     step: Step | None = None  # fenced, and not settled yet
@@ -208,6 +212,7 @@ class Rollout(Record):
     data: DataState = DataState.UNCHANGED
     tasks: tuple[Task, ...] = ()  # those that have ended
     paths: tuple[str, ...] = ()  # that its snapshot covers
+    off_limits: tuple[str, ...] = ()  # the selectors of its databases that it may not stop, and so does not copy
     uncovered: bool = False  # the service may also keep data that no snapshot has
     stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
     stopped_at: Micros = 0
@@ -239,7 +244,7 @@ class Rollout(Record):
 
     # For its report
     log: tuple[str, ...] = ()  # routine steps, which only its outcome lists
-    notes: tuple[str, ...] = ()  # for a person to read
+    notes: tuple[Reason, ...] = ()  # for a person to read
     evidence: Mapping[str, JsonValue] = {}
 
     @property
@@ -295,13 +300,18 @@ class Rollout(Record):
         """Whether the replicas that are stopped for a snapshot no longer fit the data.
 
         Their old copies must then not start again, so even a halted rollout replaces them. A release is one-way once a
-        new replica may have served. A rollback is one-way once its restore, or that of another member, has begun.
+        new replica may have served. A rollback is one-way once its restore has begun.
         """
         if not self.stopped:
             return False
         if self.release:
             return self.data is DataState.IN_USE
-        return self.data is DataState.AWAITING_RESTORE or self.has_begun_restore
+        return self.has_begun_restore
+
+    def awaits_restore(self, of_application: DataState) -> bool:
+        """Whether the rollout is a rollback that has to go through, since another member's restore has begun."""
+        is_before_own_restore = not self.release and bool(self.stopped) and self.data is DataState.IN_USE
+        return is_before_own_restore and of_application is DataState.RESTORING
 
     @property
     def leaves_migrated_data(self) -> bool:
@@ -354,15 +364,14 @@ class Rollout(Record):
             return False
         return self.replacement is not None and self.replica not in self.replaced  # it is stalled before the commit
 
-    @property
-    def may_be_aborted(self) -> bool:
+    def may_be_aborted(self, of_application: DataState) -> bool:
         """Whether an abort would change what the rollout does. It would not if the rollout has halted already.
 
-        A rollback that has begun its restore is completed in any case. Only if that rollback stalls after the restore
+        A rollback is completed in any case once a restore has begun. Only if that rollback stalls after the restore
         may it be aborted, as the first step towards starting the stopped replicas anyway.
         """
         if self.halt is not None:
             return False
-        if self.release or not self.is_one_way:
+        if self.release or not (self.is_one_way or self.awaits_restore(of_application)):
             return True
         return self.needs_person and not self.restore_stalled

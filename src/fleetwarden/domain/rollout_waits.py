@@ -32,6 +32,7 @@ class WaitReason(StrEnum):
     STOP = auto()
     STOP_FAILED = auto()
     TASK = auto()
+    DATABASE = auto()
     RESTORE_OVERDUE = auto()
     RESTORE_FAILED = auto()
     RESTORE_GIVEN_UP = auto()
@@ -94,6 +95,7 @@ _RULES: Mapping[WaitReason, _Rule] = {
     _R.JOB_OVERDUE: _Rule(text="its job {0} has run for more than {1} s", way_out=WayOut.ABORT),
     _R.STOP: _Rule(text="waiting for its replicas to exit"),
     _R.STOP_FAILED: _Rule(text="the stop before its restore has failed, and is retried; {0}", way_out=WayOut.ACCEPT),
+    _R.DATABASE: _Rule(text="waiting for its database to {0}"),
     _R.TASK: _Rule(text="waiting for the {0} of its data"),
     _R.RESTORE_OVERDUE: _Rule(text="waiting for the restore of its data", way_out=WayOut.ACCEPT),
     _R.RESTORE_FAILED: _Rule(text="its restore has failed, and is retried; {0}", way_out=WayOut.ACCEPT),

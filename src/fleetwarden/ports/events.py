@@ -39,8 +39,14 @@ class Events(Protocol):
     def get(self, seq: int) -> StoredEvent:
         """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
 
+    def these(self, seqs: Sequence[int]) -> Mapping[int, StoredEvent]:
+        """Return these events by their numbers. Unknown ones are omitted."""
+
     def list(self, page: Page) -> Sequence[StoredEvent]:
-        """Newest first.  `target` filters by service, `kind` by source, `state` by phase."""
+        """Newest first.  `target` filters by service, `kind` by source, `state` by phase.
+
+        The state `firing` leaves out the events of alerts that have resolved since.
+        """
 
     def append_log(self, seq: int, entry: Mapping[str, JsonValue], *, status: str | None = None) -> StoredEvent:
         """Add a step's outcome to the event's remediation log, dated `tx.now()` as `at`, and set its status if given.
@@ -80,6 +86,9 @@ class Events(Protocol):
 
     def firing(self, origin: str) -> Sequence[AlertState]:
         """Return the firing alerts of a configured source."""
+
+    def unresolved(self, services: Sequence[str]) -> Sequence[AlertState]:
+        """Return the alerts of severity `error` or `critical` of these services that have not resolved."""
 
     def flaps(self, services: Sequence[str], since: Micros) -> Mapping[str, int]:
         """Count, per service, the resolved outages that fired again after `since` (exclusive)."""

@@ -6,16 +6,28 @@ time. Capture is best effort: it never blocks an action and policy never reads i
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 
-__all__ = ["READ_BYTES_MAX", "Captures", "EvidenceSource", "InstanceEvidence", "StoredCapture"]
+__all__ = [
+    "LOG_BYTES_MAX",
+    "READ_BYTES_MAX",
+    "Captures",
+    "EvidenceSource",
+    "InstanceEvidence",
+    "LogQuery",
+    "LogReader",
+    "RawLog",
+    "StoredCapture",
+]
 
 READ_BYTES_MAX = 1 << 20  # of one log: more than is kept, because long lines are shortened
+LOG_BYTES_MAX = 16 << 20  # of one log that a person reads, searches or downloads
 
 
 class InstanceEvidence(Record):
@@ -36,6 +48,8 @@ class InstanceEvidence(Record):
     cut: bool = False
     partly_masked: tuple[str, ...] = ()
     unmasked: tuple[str, ...] = ()
+    since_restart: int = 0  # how many of the last lines are of the present run, if the platform has restarted it
+    warnings: tuple[str, ...] = ()  # the platform's own events about the replica, masked, oldest first
 
     def __repr__(self) -> str:
         """Without `unmasked`, since a log line or a traceback may quote this record."""
@@ -56,6 +70,43 @@ class EvidenceSource(Protocol):
 
         Read-only, and limited to `lines_max` lines and `bytes_max` bytes per replica. A replica with an unreadable log
         has no lines. Raises Retryable if nothing could be read.
+        """
+
+
+class LogQuery(Record):
+    """The last lines of one replica, or of each if `replica` is "". Only a platform with times applies `since`."""
+
+    lines_max: int
+    replica: str = ""
+    since: Micros | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class RawLog:
+    """The end of one replica's output as it was written, oldest first. It must be masked before anybody sees it.
+
+    `times` has the platform's RFC 3339 time for each line, or is empty. `too_large` means that `LOG_BYTES_MAX` has cut
+    the beginning off. `secrets` returns the variables to mask in the given lines, besides `env`, or None if they cannot
+    all be read. `problem` is why the log could not be read.
+    """
+
+    replica: InstanceEvidence
+    lines: Sequence[str] = ()
+    times: Sequence[str] = ()
+    too_large: bool = False
+    env: Mapping[str, str] = field(default_factory=dict)
+    secrets: Callable[[Sequence[str]], Mapping[str, str] | None] = lambda _: {}
+    problem: str = ""
+
+
+@runtime_checkable
+class LogReader(Protocol):
+    """Optional part of a `Substrate`, for people who read and search logs. Without it, its evidence is shown."""
+
+    def read_logs(self, service: Service, query: LogQuery, /) -> Iterator[RawLog]:
+        """Read one replica at a time, with one line more than requested if there is one.
+
+        Raises Retryable before it returns if the replicas cannot be listed.
         """
 
 

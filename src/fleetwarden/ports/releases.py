@@ -1,24 +1,36 @@
-"""Storage for the release history of each service."""
+"""Storage for the release history of each service, and for the releases of applications."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
-from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.domain.releases.application_release import ApplicationRelease
+from fleetwarden.domain.releases.history import History
 
-__all__ = ["ReleaseHistories"]
+__all__ = ["ApplicationReleases", "ReleaseHistories"]
 
 
 class ReleaseHistories(Protocol):
     def of(self, service: str) -> History:
         """It is empty for a service without a release."""
 
-    def these(self, services: Sequence[str]) -> Mapping[str, History]:
-        """By service, for those that have one."""
+    def these(self, services: Sequence[str] | None) -> Mapping[str, History]:
+        """By service, for those that have one. None stands for all services."""
 
     def open(self, services: Sequence[str] | None = None) -> Mapping[str, History]:
         """By service, those with a release that may still move on."""
 
     def change(self, service: str, event: Callable[[History], History]) -> History:
         """Store the result of a pure function, which may be called twice. Changes of one service are serialised."""
+
+
+class ApplicationReleases(Protocol):
+    def get(self, key: str) -> ApplicationRelease | None:
+        """Return the record of the application's release with this id, if there is one."""
+
+    def put(self, record: ApplicationRelease) -> None:
+        """Store the record, in place of one with the same id."""
+
+    def forget(self, first_member: str, *, keep: Collection[str]) -> None:
+        """Delete the records in which this service goes first, but for those with the ids in `keep`."""

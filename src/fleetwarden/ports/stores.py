@@ -26,12 +26,15 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
+from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.track_record import DecisionResult
 from fleetwarden.domain.reconciliation.backoff import Streak
 from fleetwarden.domain.records import Record
+from fleetwarden.ports.activity import ActivityIndex
 from fleetwarden.ports.allocations import Allocations
 from fleetwarden.ports.autoscale_rows import AutoscaleRows
+from fleetwarden.ports.concerns import Concerns
 from fleetwarden.ports.console import ChartSegments, ConsoleSessions
 from fleetwarden.ports.cooldowns import Cooldowns
 from fleetwarden.ports.desired import Baselines, ForeignChanges, ServiceOverrides
@@ -41,12 +44,11 @@ from fleetwarden.ports.evidence import Captures
 from fleetwarden.ports.incidents import Faults, Incidents
 from fleetwarden.ports.intents import Intents
 from fleetwarden.ports.ledger import Ledger, Texts
-from fleetwarden.ports.missing_replicas import MissingReplicas
 from fleetwarden.ports.notices import BlockedServices, Deliveries
 from fleetwarden.ports.pages import Page as Page  # noqa: PLC0414 -- told on under the name that all know
 from fleetwarden.ports.planes import Hosts, Placements
 from fleetwarden.ports.pushed import PushedSamples
-from fleetwarden.ports.releases import ReleaseHistories
+from fleetwarden.ports.releases import ApplicationReleases, ReleaseHistories
 from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.shadows import Shadows
 from fleetwarden.ports.updates import UpdateRecords
@@ -140,6 +142,7 @@ class ExecutionDraft(Record):
     dry_run: bool
     code: str = ""
     detail: str = ""
+    output: str = ""  # a program's, with which the stored detail ends
     started_at: Micros | None = None
     finished_at: Micros | None = None
     evidence: Mapping[str, JsonValue] = {}
@@ -332,10 +335,17 @@ class AmendableApprovals(Approvals, Protocol):
     """The approvals with their later additions. `Approvals` is public and cannot gain required methods."""
 
     def amend(
-        self, seq: int, *, needed: Needed | None = None, withdraw: Collection[str] = (), token: str = ""
+        self,
+        seq: int,
+        *,
+        needed: Needed | None = None,
+        withdraw: Collection[str] = (),
+        token: str = "",
+        blast: str = "",
     ) -> ActionApproval:
         """Replace the quorum, withdraw these people's votes, or record the token of the latest vote.
 
+        `blast` describes an exceeded blast radius: it is added to the reason, and a grant then waives that check.
         The sealed row and votes stay as they are. Raises NotFound.
         """
 
@@ -586,6 +596,12 @@ class Journal(Protocol):
         detail: Mapping[str, JsonValue] = {},
     ) -> JournalEntry: ...
 
+    def notify(self, notice: Notice, *, topic: str = "notice") -> str:
+        """Write a notice with its words as the summary, and return its sentence for a record that keeps text.
+
+        Under another `topic` it is an audit record only, and nobody is notified.
+        """
+
     def list(self, page: Page) -> Sequence[JournalEntry]:
         """`kind` filters by topic, `target` by subject."""
 
@@ -654,7 +670,7 @@ class Tx(Protocol):
     autoscale_rows: AutoscaleRows
     pushed: PushedSamples
     shadows: Shadows
-    missing_replicas: MissingReplicas
+    concerns: Concerns
     events: Events
     deliveries: Deliveries
     blocked: BlockedServices
@@ -662,9 +678,11 @@ class Tx(Protocol):
     incidents: Incidents
     console_sessions: ConsoleSessions
     charts: ChartSegments
+    activity: ActivityIndex
     watches: Watches
     quarantines: Quarantines
     releases: ReleaseHistories
+    applications: ApplicationReleases
     updates: UpdateRecords
 
     def now(self) -> Micros:

@@ -11,11 +11,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
-from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.actions import OutboxRecord, Revision
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.registry.labels import LabelRequests
 from fleetwarden.domain.registry.substrates import SubstrateParser
+from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.drain import DrainProvider
@@ -37,6 +38,7 @@ __all__ = [
     "PortProber",
     "ReplicaUsage",
     "ReplicaUsageSource",
+    "RevisionReader",
     "SnapshotKeeper",
     "Substrate",
     "SubstrateContext",
@@ -157,8 +159,8 @@ class UsageSource(Protocol):
 class ReplicaUsageSource(Protocol):
     """Optional part of a `UsageSource` whose rates span the time between two calls."""
 
-    def replica_usage(self, service: Service, /) -> Usage:
-        """Measure a service for the console, without shortening the interval that `usage` averages over."""
+    def replica_usage(self, services: Sequence[Service], /) -> Mapping[str, Usage]:
+        """Measure services for the console, without shortening the interval that `usage` averages over."""
 
 
 @runtime_checkable
@@ -194,6 +196,14 @@ class PortProber(Protocol):
 
     def probe_ports(self, service: Service, /) -> bool:
         """Begin a probe unless one is recent. Return whether observations still lack its answer. This never waits."""
+
+
+@runtime_checkable
+class RevisionReader(Protocol):
+    """Optional part of a `Substrate` that keeps what its revisions were started from."""
+
+    def settings_of(self, service: Service, revisions: Collection[Revision], /) -> Mapping[Revision, RevisionSettings]:
+        """Return the settings of those revisions that it still keeps. They are not masked. Raises FleetError."""
 
 
 @runtime_checkable

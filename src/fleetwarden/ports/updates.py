@@ -8,6 +8,7 @@ from typing import Protocol
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.images import Reference
+from fleetwarden.domain.updates.holds import Hold
 from fleetwarden.domain.updates.model import Image, Repository, Update
 
 __all__ = ["ImageChange", "ImageRegistry", "RegistryError", "UpdateRecords"]
@@ -50,7 +51,7 @@ class ImageChange:
 
 
 class UpdateRecords(Protocol):
-    """One row per repository and one per service."""
+    """One row per repository, one per service, and one per hold."""
 
     def repositories(self) -> Mapping[str, Repository]: ...
 
@@ -59,6 +60,17 @@ class UpdateRecords(Protocol):
     def all(self) -> Mapping[str, Update]:
         """By service."""
 
+    def get(self, service: str) -> Update | None: ...
+
     def put(self, update: Update) -> None: ...
 
-    def forget(self, services: Collection[str], repositories: Collection[str]) -> None: ...
+    def forget(self, services: Collection[str], repositories: Collection[str]) -> None:
+        """Delete their rows. A service's holds stay, since it may return, as after `compose down`."""
+
+    def holds(self, service: str | None = None) -> Sequence[Hold]:
+        """The holds of one service, or of all."""
+
+    def put_hold(self, hold: Hold) -> None:
+        """Store the hold, in place of one with the same service, cause and subject."""
+
+    def delete_hold(self, hold: Hold) -> None: ...

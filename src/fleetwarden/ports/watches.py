@@ -10,8 +10,9 @@ from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.watch import DeployWatch, Findings, OnFail, Quarantine, WatchStatus
+from fleetwarden.domain.watches.watch import DeployWatch, Findings, OnFail, Quarantine, WatchStatus
 from fleetwarden.ports.pages import Page
 
 __all__ = ["Quarantines", "Tally", "WatchDraft", "Watches"]
@@ -62,9 +63,10 @@ class Watches(Protocol):
     def tally(self, tally: Tally) -> None:
         """Count one more probe for each of these running watches, at `tx.now()`."""
 
-    def change(self, watch: DeployWatch) -> None:
+    def change(self, watch: DeployWatch) -> DeployWatch:
         """Update a running watch's terms, probes or result. A result is stamped `tx.now()`.
 
+        Return the watch, with its `failure` worded as its `reason`.
         Raises Conflict if the watch is no longer running.
         """
 
@@ -84,7 +86,16 @@ class Watches(Protocol):
 
 
 class Quarantines(Protocol):
-    def add(self, service: str, version: str, *, watch_seq: int, reason: str, definition: str = "") -> Quarantine:
+    def add(
+        self,
+        service: str,
+        version: str,
+        *,
+        watch_seq: int,
+        reason: str,
+        definition: str = "",
+        failure: Reason | None = None,
+    ) -> Quarantine:
         """Return the revision's active quarantine, creating one if needed."""
 
     def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:

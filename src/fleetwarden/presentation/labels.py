@@ -24,6 +24,7 @@ __all__ = [
     "requester",
     "running_versions",
     "scaling_mode",
+    "setting_change",
     "state_counts",
     "state_of",
     "status_word",
@@ -67,6 +68,7 @@ UPDATE_OUTCOMES = {  # the words and the tone of each outcome of a recent update
     "rolling_out": ("rolling out", ""),
     "watching": ("being watched", ""),
     "updated": ("updated", "good"),
+    "alerting": ("not verified, alert fired", "warn"),
     "failed": ("failed", "bad"),
     "undone": ("failed, undone", "bad"),
     "undone_in_part": ("failed, data not all restored", "bad"),
@@ -136,6 +138,12 @@ def done_words(item: Mapping[str, Any], *, replica: object = None, counts: str =
         return past + which
     code = item.get("code")
     return f"{verb}{which} failed" + (f" ({code})" if code else "")
+
+
+def setting_change(change: Mapping[str, Any]) -> str:
+    """A difference between two releases, such as `env.MODE: fast → safe`."""
+    before, after = ("(not set)" if change[side] is None else change[side] or '""' for side in ("before", "after"))
+    return f"{change['setting']}: {before} → {after}"
 
 
 def impact_in(evidence: Mapping[str, Any] | None) -> str:

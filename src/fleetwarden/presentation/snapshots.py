@@ -12,6 +12,7 @@ _OCCASIONS = {
     "deploy": "before a deploy",
     "restore": "before a restore",
     "request": "on request",
+    "crash": "after a crash",
     "files": "from outside its volumes",
 }
 

@@ -19,12 +19,14 @@ __all__ = [
     "VERSION_TABLE",
     "alerts",
     "allocations",
+    "application_releases",
     "approvals",
     "autoscale_rows",
     "baselines",
     "blocked_services",
     "captures",
     "chart_segments",
+    "concerns",
     "console_sessions",
     "decisions",
     "deliveries",
@@ -44,7 +46,6 @@ __all__ = [
     "leases",
     "ledger",
     "ledger_events",
-    "missing_replicas",
     "number_floors",
     "outbox",
     "overrides",
@@ -62,6 +63,7 @@ __all__ = [
     "signal_marks",
     "texts",
     "tokens",
+    "update_holds",
     "version_table",
     "votes",
     "work_items",
@@ -97,7 +99,7 @@ def table(name: str, *parts: sa.Column[int] | sa.Column[str] | sa.Index, keep_id
 REVISIONS = (
     *("0001", "0002", "0003", "0004", "0005", "0006", "0007", "0008", "0009", "0010", "0011", "0012"),
     *("0013", "0014", "0015", "0016", "0017", "0018", "0019", "0020", "0021", "0022", "0023", "0024", "0025"),
-    "0026",
+    *("0026", "0027", "0028", "0029", "0030"),
 )
 VERSION_TABLE = "fleetwarden_schema"
 
@@ -412,6 +414,13 @@ service_releases = table(
     text("document"),
     index("service_releases_open", "service", where="is_open = 1"),
 )
+application_releases = table(
+    "application_releases",
+    sa.Column("id", sa.Text(), primary_key=True),
+    text("first_member"),
+    text("document"),
+    index("application_releases_of_member", "first_member"),
+)
 image_repositories = table(
     "image_repositories",
     sa.Column("name", sa.Text(), primary_key=True),
@@ -420,6 +429,13 @@ image_repositories = table(
 service_updates = table(
     "service_updates",
     sa.Column("service", sa.Text(), primary_key=True),
+    text("document"),
+)
+update_holds = table(
+    "update_holds",
+    sa.Column("service", sa.Text(), primary_key=True),
+    sa.Column("cause", sa.Text(), primary_key=True),
+    sa.Column("subject", sa.Text(), primary_key=True),
     text("document"),
 )
 baselines = table(
@@ -722,11 +738,14 @@ shadow_runs = table(
     index("shadow_runs_ended", "until", where="until IS NOT NULL"),
 )
 
-missing_replicas = table(
-    "missing_replicas",
-    sa.Column("service", sa.Text(), primary_key=True),
+concerns = table(
+    "concerns",
+    sa.Column("topic", sa.Text(), primary_key=True),
+    sa.Column("name", sa.Text(), primary_key=True),
+    integer("is_open"),
     integer("since"),
-    integer("told_at", null=True),
+    text("document"),
+    index("concerns_by_state", "is_open", "since"),
 )
 
 # Tables of pushed samples: the newest of each, and the sequences of their sources.
@@ -794,6 +813,7 @@ deploy_watches = table(
     integer("replaced_by", null=True),
     text("follow_up"),
     sa.Column("findings", sa.Text(), nullable=False, server_default="{}"),
+    text("failure", null=True),
     index("deploy_watches_running", "service", where="status = 'running'", unique=True),
     index("deploy_watches_of_action", "action_seq", where="action_seq IS NOT NULL", unique=True),
     index("deploy_watches_of_service", "service", "seq"),
@@ -818,6 +838,7 @@ quarantines = table(
     text("cleared_by"),
     text("note"),
     sa.Column("definition", sa.Text(), nullable=False, server_default=""),
+    text("failure", null=True),
     index("quarantines_active", "service", "version", "definition", where="cleared_at IS NULL", unique=True),
     index("quarantines_of_service", "service", "seq"),
 )

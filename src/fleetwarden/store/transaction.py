@@ -22,7 +22,6 @@ from fleetwarden.ports import (
     events,
     evidence,
     intents,
-    missing_replicas,
     notices,
     planes,
     pushed,
@@ -32,9 +31,11 @@ from fleetwarden.ports import (
     watches,
 )
 from fleetwarden.ports import ledger as ledgers
+from fleetwarden.ports.activity import ActivityIndex
+from fleetwarden.ports.concerns import Concerns
 from fleetwarden.ports.console import ChartSegments, ConsoleSessions
 from fleetwarden.ports.incidents import Faults, Incidents
-from fleetwarden.ports.releases import ReleaseHistories
+from fleetwarden.ports.releases import ApplicationReleases, ReleaseHistories
 from fleetwarden.ports.retention import Retention
 from fleetwarden.ports.updates import UpdateRecords
 from fleetwarden.store.repositories.actions.approvals import StoredApprovals
@@ -44,6 +45,7 @@ from fleetwarden.store.repositories.actions.executions import StoredExecutions
 from fleetwarden.store.repositories.actions.freezes import StoredFreezes
 from fleetwarden.store.repositories.actions.outbox import StoredOutbox
 from fleetwarden.store.repositories.actions.policy_overrides import StoredOverrides
+from fleetwarden.store.repositories.audit.activity import StoredActivity
 from fleetwarden.store.repositories.audit.config_snapshots import StoredTexts
 from fleetwarden.store.repositories.audit.journal import StoredJournal
 from fleetwarden.store.repositories.audit.ledger import StoredLedger
@@ -52,10 +54,11 @@ from fleetwarden.store.repositories.audit.retention import StoredRetention
 from fleetwarden.store.repositories.autoscaling.allocations import StoredAllocations
 from fleetwarden.store.repositories.autoscaling.cooldowns import StoredCooldowns
 from fleetwarden.store.repositories.autoscaling.intents import StoredIntents
-from fleetwarden.store.repositories.autoscaling.missing_replicas import StoredMissingReplicas
 from fleetwarden.store.repositories.autoscaling.samples import StoredPushed
 from fleetwarden.store.repositories.autoscaling.shadow import StoredShadows
 from fleetwarden.store.repositories.autoscaling.status import StoredAutoscaleRows
+from fleetwarden.store.repositories.fleet.applications import StoredApplicationReleases
+from fleetwarden.store.repositories.fleet.concerns import StoredConcerns
 from fleetwarden.store.repositories.fleet.console import StoredChartSegments, StoredConsoleSessions
 from fleetwarden.store.repositories.fleet.events import StoredEvents
 from fleetwarden.store.repositories.fleet.incidents import StoredFaults, StoredIncidents
@@ -79,7 +82,7 @@ __all__ = ["Nesting", "Transaction"]
 P = TypeVar("P")
 
 
-class _Concern(Generic[P]):
+class _Repository(Generic[P]):
     """Creates a repository lazily, since most transactions use only three or four."""
 
     def __init__(self, make: Callable[[Session], P]) -> None:
@@ -97,47 +100,49 @@ class _Concern(Generic[P]):
 class Transaction:
     """Implements `ports.stores.Tx`."""
 
-    decisions = _Concern[stores.Decisions](StoredDecisions)
-    executions = _Concern[stores.Executions](StoredExecutions)
-    outbox = _Concern[stores.Outbox](StoredOutbox)
-    approvals = _Concern[stores.AmendableApprovals](StoredApprovals)
-    work = _Concern[stores.WorkItems](StoredWork)
-    leases = _Concern[stores.Leases](StoredLeases)
-    freezes = _Concern[stores.Freezes](StoredFreezes)
-    overrides = _Concern[stores.PolicyOverrides](StoredOverrides)
-    tokens = _Concern[stores.Tokens](StoredTokens)
-    journal = _Concern[stores.Journal](StoredJournal)
-    reports = _Concern[stores.Reports](StoredReports)
-    facts = _Concern[stores.Facts](StoredFacts)
-    epochs = _Concern[epochs.Epochs](StoredEpochs)
-    ledger = _Concern[ledgers.Ledger](StoredLedger)
-    retention = _Concern[Retention](StoredRetention)
-    texts = _Concern[ledgers.Texts](StoredTexts)
-    placements = _Concern[planes.Placements](StoredPlacements)
-    hosts = _Concern[planes.Hosts](StoredHosts)
-    service_overrides = _Concern[desired.ServiceOverrides](StoredServiceOverrides)
-    foreign = _Concern[desired.ForeignChanges](StoredForeignChanges)
-    baselines = _Concern[desired.Baselines](StoredBaselines)
-    captures = _Concern[evidence.Captures](StoredCaptures)
-    intents = _Concern[intents.Intents](StoredIntents)
-    cooldowns = _Concern[cooldowns.Cooldowns](StoredCooldowns)
-    autoscale_rows = _Concern[autoscale_rows.AutoscaleRows](StoredAutoscaleRows)
-    pushed = _Concern[pushed.PushedSamples](StoredPushed)
-    shadows = _Concern[shadows.Shadows](StoredShadows)
-    missing_replicas = _Concern[missing_replicas.MissingReplicas](StoredMissingReplicas)
-    deliveries = _Concern[notices.Deliveries](StoredDeliveries)
-    blocked = _Concern[notices.BlockedServices](StoredBlockedServices)
-    faults = _Concern[Faults](StoredFaults)
-    incidents = _Concern[Incidents](StoredIncidents)
-    allocations = _Concern[allocations.Allocations](StoredAllocations)
-    console_sessions = _Concern[ConsoleSessions](StoredConsoleSessions)
-    charts = _Concern[ChartSegments](StoredChartSegments)
-    versions = _Concern[versions.VersionHistory](StoredVersions)
-    events = _Concern[events.Events](StoredEvents)
-    quarantines = _Concern[watches.Quarantines](StoredQuarantines)
-    releases = _Concern[ReleaseHistories](StoredReleases)
-    updates = _Concern[UpdateRecords](StoredUpdates)
-    watches = _Concern[watches.Watches](StoredWatches)
+    decisions = _Repository[stores.Decisions](StoredDecisions)
+    executions = _Repository[stores.Executions](StoredExecutions)
+    outbox = _Repository[stores.Outbox](StoredOutbox)
+    approvals = _Repository[stores.AmendableApprovals](StoredApprovals)
+    work = _Repository[stores.WorkItems](StoredWork)
+    leases = _Repository[stores.Leases](StoredLeases)
+    freezes = _Repository[stores.Freezes](StoredFreezes)
+    overrides = _Repository[stores.PolicyOverrides](StoredOverrides)
+    tokens = _Repository[stores.Tokens](StoredTokens)
+    journal = _Repository[stores.Journal](StoredJournal)
+    reports = _Repository[stores.Reports](StoredReports)
+    facts = _Repository[stores.Facts](StoredFacts)
+    epochs = _Repository[epochs.Epochs](StoredEpochs)
+    ledger = _Repository[ledgers.Ledger](StoredLedger)
+    retention = _Repository[Retention](StoredRetention)
+    texts = _Repository[ledgers.Texts](StoredTexts)
+    placements = _Repository[planes.Placements](StoredPlacements)
+    hosts = _Repository[planes.Hosts](StoredHosts)
+    service_overrides = _Repository[desired.ServiceOverrides](StoredServiceOverrides)
+    foreign = _Repository[desired.ForeignChanges](StoredForeignChanges)
+    baselines = _Repository[desired.Baselines](StoredBaselines)
+    captures = _Repository[evidence.Captures](StoredCaptures)
+    intents = _Repository[intents.Intents](StoredIntents)
+    cooldowns = _Repository[cooldowns.Cooldowns](StoredCooldowns)
+    autoscale_rows = _Repository[autoscale_rows.AutoscaleRows](StoredAutoscaleRows)
+    pushed = _Repository[pushed.PushedSamples](StoredPushed)
+    shadows = _Repository[shadows.Shadows](StoredShadows)
+    concerns = _Repository[Concerns](StoredConcerns)
+    deliveries = _Repository[notices.Deliveries](StoredDeliveries)
+    blocked = _Repository[notices.BlockedServices](StoredBlockedServices)
+    faults = _Repository[Faults](StoredFaults)
+    incidents = _Repository[Incidents](StoredIncidents)
+    allocations = _Repository[allocations.Allocations](StoredAllocations)
+    console_sessions = _Repository[ConsoleSessions](StoredConsoleSessions)
+    activity = _Repository[ActivityIndex](StoredActivity)
+    charts = _Repository[ChartSegments](StoredChartSegments)
+    versions = _Repository[versions.VersionHistory](StoredVersions)
+    events = _Repository[events.Events](StoredEvents)
+    quarantines = _Repository[watches.Quarantines](StoredQuarantines)
+    releases = _Repository[ReleaseHistories](StoredReleases)
+    applications = _Repository[ApplicationReleases](StoredApplicationReleases)
+    updates = _Repository[UpdateRecords](StoredUpdates)
+    watches = _Repository[watches.Watches](StoredWatches)
 
     def __init__(self, session: Session) -> None:
         self._session = session

@@ -26,7 +26,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.versions import NOT_UP, ROLLOUTS
+from fleetwarden.domain.releases.versions import NOT_UP, ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
@@ -240,6 +240,7 @@ class FakeSubstrate:
                     status="alive" if instance.alive else "gone",
                     version=instance.version,
                     started_at=instance.started_at,
+                    ended="" if instance.alive else "exited",
                     lines=tuple(line[-bytes_max:] for line in self.said.get((service.name, index), ()))[-lines_max:],
                 )
                 for index, instance in slots

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from fastapi import Depends, FastAPI
+from fastapi import Depends, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import APIRoute
 from starlette.exceptions import HTTPException
@@ -17,10 +17,11 @@ from fleetwarden.web.api.context import BODY_LIMIT_BYTES, BODY_TIMEOUT_S, PREFIX
 from fleetwarden.web.api.errors import answer_to_error
 from fleetwarden.web.api.event_batcher import EventBatcher
 from fleetwarden.web.api.router_errors import answer_to_http_exception, answer_to_invalid_parameter
-from fleetwarden.web.console import live, pages, routes, sso
+from fleetwarden.web.console import assets, live, pages, routes, sso
 from fleetwarden.web.openapi import document
 from fleetwarden.web.routes import (
     actions,
+    alerts,
     approvals,
     epochs,
     events,
@@ -66,6 +67,7 @@ API = (
     storms.router,
     playbooks.router,
     quarantines.router,
+    alerts.router,
     rollouts.router,
     snapshots.router,
     policy.router,
@@ -84,6 +86,14 @@ API = (
 
 def _named(route: APIRoute) -> str:
     return route.name
+
+
+def _answer_to_unrouted(request: Request, error: Exception) -> Response:
+    """A person's browser gets a page, and any other client a problem document."""
+    is_browser = request.method == "GET" and "text/html" in request.headers.get("accept", "")
+    if is_browser and not request.scope["path"].startswith("/api/"):
+        return pages.answer_to_unknown_address(request)
+    return answer_to_http_exception(request, error)
 
 
 def create_app(
@@ -116,10 +126,10 @@ def create_app(
     app.include_router(external.gates, prefix=PREFIX)  # a body may carry the token
     app.include_router(probes.router)
     app.include_router(metrics.router)
-    for console in (routes, pages, live, sso):
+    for console in (routes, pages, live, assets, sso):
         app.include_router(console.router)
     app.add_exception_handler(FleetError, answer_to_error)
-    app.add_exception_handler(HTTPException, answer_to_http_exception)
+    app.add_exception_handler(HTTPException, _answer_to_unrouted)
     app.add_exception_handler(RequestValidationError, answer_to_invalid_parameter)
     app.add_middleware(events.EventsFirst, at=f"{PREFIX}/events")
     if root := root_of(served):

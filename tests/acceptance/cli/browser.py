@@ -44,7 +44,7 @@ def sign_in(page, token, path="/"):
 
 def tap(page, name, role="button"):
     """Tap a control that is in view without scrolling."""
-    control = page.get_by_role(role, name=name).first
+    control = page.get_by_role(role, name=name).filter(visible=True).first
     expect(control).to_be_in_viewport(ratio=1)
     control.tap()
 

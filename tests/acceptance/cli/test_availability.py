@@ -124,6 +124,7 @@ def restarts(world):
     return [execution["ok"] for execution in world.ask("/executions?kind=restart_service")["items"]]
 
 
+@pytest.mark.deep
 @pytest.mark.needs("gunicorn")
 def test_gunicorn_is_restarted_once_after_its_master_is_killed(world):
     port = free_ports()

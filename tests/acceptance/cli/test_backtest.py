@@ -135,6 +135,7 @@ def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> 
     assert not any("it is unknown when" in one for one in declared["notes"])
 
 
+@pytest.mark.deep
 def test_the_lab_shows_scaling_step_by_step_and_leaves_nothing_behind(shop: World) -> None:
     before = sorted(shop.folder.rglob("*"))
     ran = shop.run("lab")

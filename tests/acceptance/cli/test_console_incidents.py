@@ -65,7 +65,7 @@ def test_a_storm_of_200_services(world):
         page.reload()
         check_layout(page, "storm-approvals", audit=False)
         tap(page, "Approve all 200")
-        expect(page.get_by_role("status")).to_contain_text("200 granted")
+        expect(page.locator("#flash")).to_contain_text("200 approved")
         eventually(all_up(world, 200))
 
 
@@ -84,7 +84,7 @@ def test_a_spent_restart_budget(world):
         check_layout(page, "break-glass")
         page.get_by_label("Reason").fill("the cause is fixed")
         page.get_by_role("button", name="Break glass").tap()
-        expect(page.get_by_role("status")).to_contain_text("The request is allowed")
+        expect(page.locator("#progress")).to_contain_text("Restart")
         world.wait_until_up("web")
         assert any(each["break_glass"] for each in world.ask("/decisions")["items"])
 
@@ -107,7 +107,7 @@ def test_a_bad_release_shows_the_output_of_the_new_version(world):
         tap(page, "shop 1.2 failed", "link")
         check_layout(page, "release")
         tap(page, "Approve the rollback to 1.1")
-        expect(page.locator("#about .badge")).to_have_text(re.compile("recovering|resolved"))
+        expect(page.locator("#about .badge")).to_have_text(re.compile("Recovering|Resolved"))
         check_layout(page, "release-recovered", audit=False)
 
 
@@ -129,7 +129,7 @@ def test_a_link_from_another_site_through_a_proxy_sub_path(world, stripped):
                 expect(page).to_have_url(f"{public}/activity?topic=watches")
                 page.goto(f"data:text/html,<a href='{public}/freezes'>link</a>")
                 page.get_by_role("link").click()
-                page.get_by_role("button", name="Freeze everything").click()
+                page.get_by_role("button", name="Freeze", exact=True).click()
                 expect(page.locator("#banners")).to_have_css("position", "sticky")
                 expect(page.locator("#banners")).to_contain_text("Frozen")
                 assert world.run("freeze", "off").code == 0

@@ -26,16 +26,16 @@ def test_no_page_overflows_and_an_update_is_approved_without_scrolling(fleet):
         *("", "services/shop-web", "services/wiki-web", "services/shop-web/logs", "incidents", "incidents/INC-1"),
         *("approvals", f"approvals?id={update.id}", "updates", "activity", "records/X-1", "policy", "freezes"),
         "propose?kind=rollback_service&target=shop-web",
-        *(f"activity?topic={topic}" for topic in ("decisions", "approvals", "watches", "journal")),
+        *("inbox", "activity?topic=journal", "services/shop-web/policy"),
     )
     fleet.substrate.said["shop-web", 0] = ["cannot load " + "a-long-path/" * 40, "DATABASE_URL is not set"]
     with console(fleet, "/", **PHONE) as page:
         for path in pages:
             assert page.goto(f"/{path}").ok, path
-            check_layout(page, re.sub(r"\W+", "-", path)[:24] or "fleet", every_view=True)
+            check_layout(page, re.sub(r"\W+", "-", path)[:24] or "fleet")
         page.goto(f"/approvals?id={update.id}")
         tap(page, "Approve")
-        page.get_by_text("the deploy of 1.1.0 is granted").wait_for()
+        page.locator("#ended").get_by_text("Deploy wiki-web 1.1.0: approved").wait_for()
         assert page.goto("/services/" + "x" * 60).status == 404
         check_layout(page, "refused", every_view=True)
         page.context.clear_cookies()

@@ -1,6 +1,7 @@
 """Live updates in Chromium, on a plane whose passes the test runs: nothing moves under the pointer."""
 
 import queue
+import re
 import threading
 from contextlib import contextmanager
 
@@ -51,19 +52,22 @@ def test_cards_and_banners_that_come_and_go_move_no_button(fleet):
     request(fleet, "restart", "web")
     request(fleet, "restart", "api")
     with console(fleet, "/approvals") as page:
-        button = page.get_by_role("button", name="Approve A-2")
+        button = page.get_by_role("button", name="Approve: Restart api")
         page.get_by_label("Select all").check()
+        for ticked, count in ((False, 1), (True, 2)):
+            page.locator("#select-A-2").set_checked(ticked)
+            expect(page.locator("#select-all")).to_have_text(f"{count} selected")
         place = button.bounding_box()
         request(fleet, "stop", "db")
         reject(fleet, "A-1")
         fleet.plane.administration.freeze(local_admin(), reason="", for_s=None, scope="service", value="web")
         expect(page.locator("#banners")).to_contain_text("Partly frozen")
-        expect(page.locator("#A-1 [value=approved]")).to_be_disabled()
+        expect(page.locator("#A-1 button.primary")).to_be_disabled()
         assert button.bounding_box() == place
         expect(page.locator("[data-changed]")).to_have_count(0)
         check_layout(page, "approvals-updated", audit=False)
         page.get_by_role("button", name="Approve selected").click()
-        expect(page.get_by_role("status")).to_contain_text("api: the restart is granted")
+        expect(page.locator("#flash")).to_contain_text("api: the restart was approved")
         assert [each.id for each in fleet.pending()] == ["A-3"]
 
 
@@ -74,7 +78,7 @@ def test_a_new_next_step_does_not_take_the_place_of_the_old_one(fleet):
     with console(fleet, "/incidents/INC-1", **PHONE, timezone_id="Asia/Tokyo") as page:
         old = page.locator("#steps button")
         expect(old).to_be_in_viewport(ratio=1)
-        expect(page.locator("[data-clock]").first).to_contain_text("GMT+9")
+        expect(page.locator("[data-clock]").first).to_have_attribute("title", re.compile(r"GMT\+9"))
         expect(page.locator(".zone")).to_contain_text("Asia/Tokyo")
         check_layout(page, "incident")
         place = old.bounding_box()
@@ -99,7 +103,7 @@ def test_a_button_whose_requests_have_changed_needs_a_second_press(fleet):
         assert len(fleet.pending()) == 11
         check_layout(page, "fleet-changed")
         button.click(delay=800)
-        expect(page.get_by_role("status")).to_contain_text("11 granted")
+        expect(page.locator("#flash")).to_contain_text("11 approved")
 
 
 def test_a_rejected_rollback_is_requested_and_approved_in_two_taps(fleet):
@@ -107,18 +111,18 @@ def test_a_rejected_rollback_is_requested_and_approved_in_two_taps(fleet):
     rules = '[{kind: rollback_service, target: "*", tier: approval_required}]'
     fleet.write("policy.yml", f"{{version: 1, options: {{allow_self_approval: true}}, rules: {rules}}}")
     with console(fleet, "/incidents/INC-1", **PHONE) as page:
-        tap(page, "Review or reject it", "link")
+        tap(page, "Review", "link")
         check_layout(page, "review")
         page.get_by_role("button", name="Reject").tap()
-        expect(page.get_by_role("status")).to_contain_text("is rejected")
+        expect(page.locator("#flash")).to_contain_text("was rejected")
         fleet.run(10)
         expect(page.get_by_role("link", name="Roll back to 1.1")).to_be_visible()
         check_layout(page, "rejected", audit=False)
         tap(page, "Roll back to 1.1", "link")
         check_layout(page, "request-and-approve")
-        page.get_by_role("button", name="Request and approve").tap()
-        expect(page.get_by_role("status")).to_contain_text("shop: the rollback to 1.1 is granted")
-        expect(page.locator(".step")).to_have_count(0)
+        page.get_by_role("dialog").get_by_role("button", name="Roll back").tap()
+        expect(page.locator("#progress")).to_contain_text("Roll back shop to 1.1: approved")
+        expect(page.locator("#steps .item")).to_have_count(0)
         check_layout(page, "granted", audit=False)
 
 
@@ -136,3 +140,18 @@ def test_the_gap_of_a_restart_begins_when_the_plane_stopped(fleet):
                 .every((value, index) => index % 4 < 3 || value > 0);
         }""")
         check_layout(page, "chart", audit=False)
+
+
+def test_a_dialog_keeps_what_was_typed_if_the_plane_does_not_answer(fleet):
+    fleet.policy()
+    fleet.start(web={})
+    fleet.run(4)
+    with console(fleet, "/services/web") as page:
+        page.get_by_role("link", name="Restart…").first.click()
+        reason = page.locator("#reason-sheet")
+        reason.evaluate("field => { field.closest('details')?.setAttribute('open', '') }")
+        reason.fill("its cache is stale")
+        page.route("**/page/propose", lambda route: route.abort())
+        page.locator("#sheet-confirm").click()
+        expect(page.locator("#sheet-unanswered")).to_contain_text("did not answer")
+        expect(reason).to_have_value("its cache is stale")

@@ -72,7 +72,7 @@ def test_an_mcp_client_explains_and_proposes(world):
             explained = await client.call_tool("explain_service", {"service": "worker"})
             scaling = explained.structured_content["scaling"]
             assert (scaling["code"], scaling["signals"][0]["signal"]) == ("skip_metrics", "backlog")
-            assert len((await client.call_tool("fleet_status")).structured_content["services"]) == 2
+            assert (await client.call_tool("fleet_status")).structured_content["other_services"] == ["web"]
             assert (await client.call_tool("list_incidents")).structured_content == {"items": [], "next": None}
             assert "there is no incident" in (await client.call_tool("get_incident", {"incident": "9"})).content[0].text
             return await client.call_tool("propose_action", {"action": "restart", "service": "worker", "reason": "a"})

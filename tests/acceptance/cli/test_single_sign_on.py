@@ -61,14 +61,14 @@ def test_a_person_signs_in_and_approves_until_removed_from_the_group(world, tmp_
             provider.sign_in(page)
             expect(page).to_have_url(f"{console}/approvals?from=phone")
             for name in ("shop", "bank"):
-                page.get_by_role("button", name=f"Approve {ids[name]}").click()
-                expect(page.locator("#flash")).to_contain_text(ids[name])
+                page.get_by_role("button", name=f"Approve: Restart {name}").click()
+                expect(page.locator("#progress")).to_contain_text(name)
                 assert voters(name) == ["alice@example.com"]
             eventually(lambda: world.ask(f"/approvals/{ids['shop']}")["status"] == "closed")
             form = {"form_secret": page.locator("[name=form_secret]").first.input_value(), "decision": "approved"}
 
             provider.set_groups("sales")
-            expect(page.locator("#offline")).to_be_visible(timeout=FIVE_MINUTES_MS)
+            expect(page.get_by_label("Token")).to_be_visible(timeout=FIVE_MINUTES_MS)
             eventually(lambda: voters("bank") == [])
             assert page.request.post(f"{console}/page/approvals", form=form | {"job_id": ids["bank"]}).status == 401
             ended = [each["summary"] for each in world.ask("/journal?kind=token")["items"]]

@@ -57,14 +57,19 @@ def answers(port):
 
 
 @pytest.mark.parametrize(
-    ("fault", "text"),
+    ("fault", "title", "button"),
     [
-        pytest.param(crash, "shop is down, 0 of 1 ready. Approve the restart of replica 0", marks=pytest.mark.deep),
-        (release, "shop 1.2 failed, 0 of 1 ready. Approve the rollback to 1.1"),
+        pytest.param(
+            crash,
+            "shop is down. Approve the restart of replica 0?",
+            "Approve the restart of replica 0",
+            marks=pytest.mark.deep,
+        ),
+        (release, "shop is down: 1.2 failed. Go back to 1.1?", "Approve the rollback to 1.1"),
     ],
     ids=["crash", "bad release"],
 )
-def test_two_taps_restore_the_service(world, ntfy, fault, text):
+def test_two_taps_restore_the_service(world, ntfy, fault, title, button):
     port, console = free_port(), free_port()
     world.write("fleet.yml", REGISTRY % ("1.1", port))
     world.write("policy.yml", POLICY)
@@ -76,7 +81,7 @@ def test_two_taps_restore_the_service(world, ntfy, fault, text):
         fault(world, port)
         eventually(lambda: ntfy.messages("oncall"))
         [message] = ntfy.messages("oncall")
-        assert message["message"].startswith(f"{text}: {message['click']}")
+        assert (message["title"], f"{button}: {message['click']}" in message["message"]) == (title, True)
         assert not answers(port)
 
         # Another site, as a chat or ntfy's web page is.
@@ -84,11 +89,11 @@ def test_two_taps_restore_the_service(world, ntfy, fault, text):
             f"data:text/html,<meta name=viewport content='width=device-width'><a href='{message['click']}'>open</a>"
         )
         tap(page, "open", role="link")
-        expect(page.get_by_role("heading", level=1)).to_contain_text(text.partition(". ")[0])
+        expect(page.get_by_role("heading", level=1)).to_contain_text("0 of 1 ready")
         check_layout(page, f"two-taps-{fault.__name__}", audit=False)
         assert world.ask("/approvals?state=pending")["items"]
-        tap(page, text.partition(". ")[2])
+        tap(page, button)
         eventually(lambda: answers(port))
         eventually(lambda: len(ntfy.messages("oncall")) > 1)
     _, resolve = ntfy.messages("oncall")
-    assert resolve["message"].startswith("Resolved: shop ")
+    assert resolve["title"].startswith(("shop is up again", "shop is back up on 1.1"))

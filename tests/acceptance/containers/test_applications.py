@@ -204,10 +204,10 @@ def test_an_update_that_waits_for_a_pruned_job_runs_it_once_compose_has_created_
 
 
 @pytest.mark.deep
-def test_a_job_with_version_tags_of_its_own_runs_unasked_and_is_named_for_the_file(world, shop):
+def test_a_job_with_version_tags_of_its_own_runs_unasked_and_gets_its_tag_in_the_file(world, shop):
     def edit(services):
         for name, tag in (("web", "1.0.0"), ("worker", "1.0.0"), ("migrate", "1.0.0-migrate")):
-            follow = {"fleetwarden.follow": json.dumps({"track": "minor", "set": "shop"})}
+            follow = {"fleetwarden.follow": json.dumps({"track": "minor", "set": "shop", "at_most": "off"})}
             services[name] |= {"image": f"{repository}:{tag}", "labels": services[name]["labels"] | follow}
 
     repository = f"{shop.images.host}/shop"
@@ -219,7 +219,10 @@ def test_a_job_with_version_tags_of_its_own_runs_unasked_and_is_named_for_the_fi
     shop.images.push("shop", "1.1.0-migrate", "2.0")
     check(world)
     assert (shop.ended(2), shop.log()) == (["succeeded"] * 2, ["migrate 2.0", "web 2", "worker 2"])
-    assert f"put {repository}:1.1.0 and {repository}:1.1.0-migrate into" in str(world.ask("/journal?kind=notice"))
+    services = json.loads(shop.file.read_text())["services"]
+    assert [services[name]["image"] for name in ("web", "worker", "migrate")] == [
+        f"{repository}:{tag}" for tag in ("1.1.0", "1.1.0", "1.1.0-migrate")
+    ]
 
 
 @pytest.mark.deep
@@ -285,14 +288,19 @@ def test_a_pruned_job_gets_its_own_earlier_image_or_the_message_says_so(world, r
 
 @pytest.mark.deep
 def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(world, rig, shop):
-    shop.up()
+    def without_snapshots(services):
+        for name in ("web", "worker"):
+            services[name]["labels"] = services[name]["labels"] | {"fleetwarden.rollout.snapshot": "off"}
+
+    shop.up(edit=without_snapshots)
     manage(world, hooks=True)
     started = rig.started("shop-web-1", "shop-worker-1", "shop-migrate-1")
     shop.push("broken")
     shop.ended(2)
     await_states(world, "failed")
     wait_for(lambda: "data that its job may have changed" in world.run("incidents").out, shop.log)
-    assert "its job migrate exited with code 3; last output: no such column" in str(world.ask("/actions"))
+    for expected in ("its job migrate exited with code 3", "; last output: no such column"):
+        assert expected in str(world.ask("/actions"))
     assert (rig.started("shop-web-1", "shop-worker-1", "shop-migrate-1"), len(rig.names())) == (started, 4)
     shop.push("3")
     shop.ended(4)
@@ -320,10 +328,10 @@ def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, tmp_path
     shop.in_db("rm /data/hold")
     if pruned:
         rig.docker("wait", "shop-migrate-1_fleetwarden-new")
-        rig.docker("container", "prune", "--force")
+        rig.docker("rm", "shop-migrate-1_fleetwarden-new")
     world.up(PATH=f"{slow}:{world.env['PATH']}")
     assert shop.ended(2) == ["failed" if pruned else "succeeded"] * 2
-    assert shop.log() == ["migrate 2", *["web 2", "worker 2"] * (not pruned)]
+    assert shop.log() == ["migrate 2", *(["web 1", "worker 1"] if pruned else ["web 2", "worker 2"])]
     assert ("its result is unknown" in str(world.ask("/actions"))) == pruned
 
 
@@ -579,14 +587,16 @@ def test_an_update_to_another_tag_names_its_file_and_reports_its_undoing(world, 
 
     shop.images.push("shop", "1.0.0", "1")
     name = shop.images.shop.removesuffix(":latest")
-    shop.up(job=False, image=f"{name}:1.0.0", labels={"fleetwarden.follow": "minor"})
+    labels = {"fleetwarden.follow": "minor", "fleetwarden.follow.at_most": "off", "fleetwarden.write_tag": "false"}
+    shop.up(job=False, image=f"{name}:1.0.0", labels=labels)
     manage(world, hooks=True, watch={"window_s": 300})
     shop.images.push("shop", "1.1.0", "2")
     check(world)
     assert shop.ended(1) == ["succeeded"]
     assert f"put {name}:1.1.0 into {shop.file}" in str(world.ask("/journal?kind=notice"))
     if by_rollback:
-        assert world.run("rollback", "shop-web", "--wait").code == 0
+        assert world.run("rollback", "shop-web", "--keep-data").code == 0
+        eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
         assert f"{shop.file} names the tag {name}:1.0.0 again" in str(world.ask("/actions"))
     else:
         shop.compose("up", "-d")

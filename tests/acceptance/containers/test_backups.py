@@ -170,6 +170,7 @@ def test_a_service_that_is_down_takes_its_fix_without_a_backup_once_a_person_agr
     assert rig.version("shop-web-1") == "2"
 
 
+@pytest.mark.deep
 def test_old_code_on_migrated_data_pages_and_names_the_backup(world, rig, registry, tmp_path):  # noqa: F811
     registry.push("shop", "latest", "1")
     rollout = json.dumps({"jobs": "run", "snapshot": "off", "before": {"command": ["true"]}})

@@ -112,6 +112,7 @@ def test_doctor_names_a_wrong_container_and_an_unreachable_engine(world):
     assert "cannot reach Docker" in world.run("doctor", DOCKER_HOST=f"unix://{world.folder}/none").out
 
 
+@pytest.mark.deep
 def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(world, rig):
     project, _ = rig.compose(replicas=1, probe=False)
     manage(world, project, "replicas: 1, ")
@@ -123,6 +124,7 @@ def test_a_manual_scale_of_a_declared_count_is_drift_until_it_is_reasserted(worl
     eventually(lambda: rig.names() == names[:1])
 
 
+@pytest.mark.deep
 def test_reassert_starts_a_stopped_service_that_declares_no_count(world, rig):
     project, [name] = rig.compose(replicas=1, probe=False)
     manage(world, project)

@@ -42,6 +42,50 @@ def test_a_failed_migration_is_undone_and_its_copies_outlast_a_prune(world, rig,
     assert notes.on_data("ls /data", "fleetwarden-snapshots") == first["id"]
 
 
+@not_on_podman("prunes every unused volume")
+def test_the_writes_of_a_crashed_release_outlast_a_prune_of_its_volume(world, rig, notes):
+    notes.up(None, restart="no")
+    notes.push(f"test ! -e /data/fault || exit 3; {SERVES}")
+    assert notes.ended("deploy") == ["succeeded"]
+    notes.on_data("echo acknowledged >/data/db/rows; touch /data/fault")
+    rig.crash("shop-web-1")
+
+    def prunes_after_copy():
+        copies = [each for each in notes.copies() if each["occasion"] == "crash" and each["complete"]]
+        if copies:
+            rig.docker("container", "prune", "--force")
+        return copies and not rig.names()
+
+    wait_for(prunes_after_copy, lambda: str(notes.copies()))
+    rig.await_no_helpers()  # one may still have the volume mounted
+    rig.docker("volume", "rm", "shop_data")
+    assert "shop_data" not in rig.volumes()
+    eventually(lambda: "Its data was copied" in str(world.ask("/services/shop-web")))
+    latest, first = notes.copies()[0], notes.copies()[-1]
+    assert (latest["unique_writes"], exported(world, latest["id"], "/data/db")) == (
+        True,
+        {"data/db/rows": "acknowledged\n"},
+    )
+    notes.images.push("shop", "latest", "3")
+    rig.docker("compose", "-p", "shop", "-f", str(notes.file), "up", "-d", "--pull=always", "--wait")
+    rig.docker("volume", "rm", first["volume"])
+    wait_for(lambda: f"has removed: {first['id']}" in str(world.ask("/journal?kind=notice")), notes.copies)
+    assert latest["id"] in [each["id"] for each in notes.copies()]
+
+
+@pytest.mark.deep
+def test_the_copy_after_a_crash_goes_once_the_service_runs_again(world, rig, notes):
+    notes.up(None, restart="no")
+    notes.push(f"test ! -e /data/fault || exit 3; {SERVES}")
+    assert notes.ended("deploy") == ["succeeded"]
+    notes.on_data("touch /data/fault")
+    rig.crash("shop-web-1")
+    eventually(lambda: [each for each in notes.copies() if each["occasion"] == "crash" and each["complete"]])
+    notes.on_data("rm /data/fault")
+    rig.docker("start", "shop-web-1")
+    eventually(lambda: [each["occasion"] for each in notes.copies()] == ["deploy"])
+
+
 def test_a_release_that_has_listened_keeps_its_writes_until_a_person_decides(world, notes):
     before = notes.up(None, health={"start_period": "60s"})
     serves_briefly = "test -e /data/row || { httpd -p 9090; echo acknowledged >/data/row; sleep 5; }; exit 3"
@@ -100,6 +144,7 @@ def exported(world, snapshot, *path):
         return {each.name: members.extractfile(each).read().decode() for each in members if each.isfile()}
 
 
+@pytest.mark.deep
 def test_a_person_takes_lists_and_exports_a_copy(world, rig, notes):
     notes.up(None)
     started = rig.started("shop-web-1")
@@ -159,3 +204,11 @@ def test_a_server_is_not_killed_while_it_saves(rig, notes):
     )
     notes.push(SERVES)
     assert (notes.ended("deploy"), notes.read("tail -n 1 /data/saved")) == (["succeeded"], "75")
+
+
+@pytest.mark.deep
+def test_the_writes_of_a_server_that_ignores_the_stop_signal_are_not_taken_for_a_save(world, notes):
+    writes = "while :; do date >>/data/rows; sync; sleep 1; done"
+    notes.up(None, command=f"echo 1 >/tmp/index.html; {writes} & exec httpd -f -p 8080 -h /tmp", grace=None)
+    notes.push(SERVES)
+    assert (notes.ended("deploy"), "init: true" in str(world.ask("/actions"))) == (["succeeded"], True)

@@ -97,6 +97,7 @@ def test_a_selected_container_that_its_crash_removes_has_an_incident_until_it_ru
     world.wait_until_up("web")
 
 
+@pytest.mark.deep
 @not_on_podman("names no signal in its events")
 def test_a_slow_stop_by_hand_is_no_outage(world, rig):
     check = ["--health-cmd=test ! -e /draining", "--health-interval=1s", "--health-retries=2"]

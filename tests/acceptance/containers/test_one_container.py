@@ -124,7 +124,7 @@ def approve_in_another_namespace(host, link, folder):
         page.get_by_label("Token").fill(host.rig.docker("exec", "fleetwarden", "cat", "admin.token"))
         page.get_by_role("button", name="Sign in").click()
         page.locator("article").get_by_role("button", name="Approve").click()
-        page.get_by_text("is granted").wait_for()
+        page.locator("#progress").wait_for()
 
 
 def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):

@@ -12,8 +12,9 @@ pytestmark = pytest.mark.needs("docker")
 IDLES = "trap 'exit 0' TERM; while :; do sleep 0.2; done"
 ERROR = r"printf 'HTTP/1.0 500 Error\r\n\r\n'"
 FAULTS = {
-    "never listens": (IDLES, "deploy", "not healthy after"),
+    "never listens": (IDLES, "deploy", "does not listen on any port that others can reach"),
     "dies": (f"timeout 3 httpd -f -p 8080; {IDLES}", "watch", "does not listen on any port"),
+    "hangs": (f"nc -ll -p 8080 -e sleep 60 & {IDLES}", "watch", "does not answer on port 8080"),
     "answers 500": (f'nc -ll -p 8080 -e sh -c "read line; {ERROR}" & {IDLES}', "watch", "HTTP 500 on port 8080"),
 }
 
@@ -54,14 +55,21 @@ def image_of(rig, command):
     return rig.build("localhost/faulty:2", f"CMD {json.dumps(['sh', '-c', command])}")
 
 
-@pytest.mark.parametrize("command", ["", f"sleep 3; httpd -p 9090 -h /bin; {IDLES}"], ids=["same", "late and moved"])
+@pytest.mark.parametrize(
+    "command",
+    [pytest.param("", marks=pytest.mark.deep), f"sleep 3; httpd -p 9090 -h /bin; {IDLES}"],
+    ids=["same", "late and moved"],
+)
 def test_a_release_that_serves_passes(rig, deploy, command):
     watch = deploy(image_of(rig, command) if command else NEXT_IMAGE)
     assert (watch["status"], watch["reason"]) == ("success", f"answered on port {9090 if command else 8080}")
     wait_for(lambda: rig.docker("ps", "--all", "--format={{.Names}}") == "shop-web-1", rig.names)
 
 
-@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize(
+    "fault",
+    ["never listens", "answers 500", *(pytest.param(each, marks=pytest.mark.deep) for each in ("dies", "hangs"))],
+)
 def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, fault):
     command, found_by, words = FAULTS[fault]
     watch = deploy(image_of(rig, command))
@@ -75,6 +83,18 @@ def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, f
 def test_a_release_by_compose_has_to_open_its_published_port(rig, deploy):
     watch = deploy(image_of(rig, f"httpd -p 9090; {IDLES}"), by_compose=True)
     assert (watch["status"], "does not listen on port 8080" in watch["reason"]) == ("failed", True), watch["reason"]
+
+
+@pytest.mark.deep
+def test_a_release_with_data_that_never_listens_stalls_after_its_allowance_and_says_why(world, rig):
+    rig.docker("run", "--detach", "--name=web", "--volume=data:/data", "--stop-timeout=1", IMAGE)
+    entry = {"name": "web", "docker": {"container": "web"}, "rollout": {"start_allowance_s": 20}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry | {"watch": {"window_s": 10}}]}))
+    world.env |= rig.client
+    world.up()
+    world.wait_until_up("web")
+    assert world.run("deploy", "web", image_of(rig, IDLES), "--reason", "test").code == 0
+    wait_for(lambda: "does not listen" in str(world.ask("/journal?kind=notice")), lambda: world.run("status").out)
 
 
 @pytest.mark.deep

@@ -87,7 +87,7 @@ def test_a_failed_compose_up_is_rolled_back_after_one_approval(world, rig, tmp_p
 
 def test_a_deploy_waits_for_a_slow_pull(world, rig, tmp_path):
     up(rig, tmp_path, {})
-    manage(world)
+    manage(world, watch={"window_s": 120, "poll_s": 1, "grace_s": 1, "port": False})  # the image has no server
     before = rig.started("web-web-1")
     with registry_of(rig) as registry:
         registry.layer_s = SLOW_PULL_S

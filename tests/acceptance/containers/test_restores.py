@@ -59,7 +59,8 @@ def hold_of(world, rig, notes):
     notes.push(SERVES)
     await_states(world, "held")
     assert rig.started("shop-web-1") == started
-    assert rig.docker("ps", "--all", "--quiet", "--filter=name=fleetwarden-") == ""
+    assert [name for name in rig.names() if "fleetwarden-" in name] == []
+    rig.await_no_helpers()
     return str(world.ask("/updates"))
 
 

@@ -50,14 +50,15 @@ class Notes:
         volumes=(),
         health=(),
         grace="1s",
+        restart="always",
     ):
         self.images.push("shop", "latest", "1", command)
-        service = {"image": self.images.shop, "network_mode": "none", "restart": "always"}
+        service = {"image": self.images.shop, "network_mode": "none", "restart": restart}
         service |= {"stop_grace_period": grace} if grace else {}
         service |= {"volumes": volumes or ["data:/data", *mounts], "labels": {"fleetwarden.follow": "digest"}}
         labels = service["labels"] | ({"fleetwarden.rollout": json.dumps({"snapshot": snapshot})} if snapshot else {})
         services = {"web": service | {"labels": labels, "healthcheck": HEALTH | dict(health)}} | (
-            {"worker": service} if worker else {}
+            {"worker": service | (worker if isinstance(worker, dict) else {})} if worker else {}
         )
         if job:
             services["migrate"] = service | {"restart": "no", "labels": {}, "command": ["sh", "-c", job]}
@@ -246,7 +247,12 @@ def test_a_refused_removal_of_a_failed_job_is_retried(world, rig, notes):
     with proxy_to(rig) as proxy:
         world.env["DOCKER_HOST"], faults = proxy.address, iter(["deny"] * 2)
         before = notes.up(job=f"test $$VERSION = 1 || {{ {CONVERTS}; exit 3; }}")
-        proxy.fault = lambda method, path: next(faults, None) if method == "DELETE" and "v=1" not in path else None
+
+        def deny_removal(method, path):
+            is_of_job = method == "DELETE" and "/containers/" in path and "v=1" not in path
+            return next(faults, None) if is_of_job else None
+
+        proxy.fault = deny_removal
         notes.push(SERVES)
         assert (notes.ended("deploy"), list(faults)) == (["failed"], [])
         rig.docker("compose", "-p", "shop", "-f", str(notes.file), "restart")

@@ -138,7 +138,7 @@ def test_a_week_sends_few_messages_and_only_the_outage_is_urgent(bare, rig, ntfy
     [in_readme] = [block for block in code_blocks(ROOT / "README.md") if block[0] == undone["title"]]
     assert Step("", in_readme[1:]).missing_from(undone["message"]) == []
     hooks = [body for _, body in webhook.accepted]
-    assert all(set(body) == FIELDS_OF_0_4 for body in hooks)
+    assert all(set(body) == {*FIELDS_OF_0_4, "code"} for body in hooks)
     assert {body["kind"] for body in hooks} >= {"action", "incident", "rollout"}
     assert sum(body["text"].count(" is done") for body in hooks) >= 12
     assert all(body["key"].startswith("fleetwarden-INC-") for body in hooks if body["incident"])

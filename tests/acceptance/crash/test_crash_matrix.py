@@ -1,8 +1,8 @@
 """The real plane, killed with SIGKILL at every instrumented step, restarted and audited.
 
-Every scenario runs once without a kill, to check that all its steps are listed, and once before and after each step.
 The quick depth covers every kill point at least once, on alternating databases. The full depth covers every kill point
-in every scenario, including later occurrences of a step (FLEETWARDEN_CRASH_DATABASES=both: on each database).
+in every scenario, including later occurrences of a step (FLEETWARDEN_CRASH_DATABASES=both: on each database). It also
+runs every scenario without a kill, to check that all its steps are listed.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def parameters(cases: list[Case]) -> list[object]:
 
 
 def on_databases() -> list[object]:
-    """Every scenario; alternating databases in the quick depth."""
+    """Every scenario on each database."""
     return [
         pytest.param(
             scenario,
@@ -85,8 +85,8 @@ def on_databases() -> list[object]:
             id=f"{database}-{scenario.name.replace(' ', '_')}",
             marks=on(database),
         )
-        for number, scenario in enumerate(SCENARIOS)
-        for database in (KINDS if FULL else (KINDS[number % 2],))
+        for scenario in SCENARIOS
+        for database in KINDS
     ]
 
 
@@ -97,6 +97,7 @@ def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(case: Case, make
     checked(world, case.scenario)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
 def test_every_step_of_a_scenario_is_a_kill_point(
     scenario: Scenario, database: str, make_world: Callable[..., World]

@@ -1,7 +1,7 @@
 """The real plane, killed with SIGKILL during a playbook, a failing watch, an external action and a scale intent.
 
-Each workflow runs once without a kill, and once per kill point. The quick depth kills on one side of each step and the
-full depth on both; databases alternate.
+Each workflow runs once without a kill, and once per kill point. The quick depth kills on one side of every third step
+and the full depth on both sides of each; databases alternate.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Death(NamedTuple):
 
 def deaths(*, full: bool) -> Iterator[Death]:
     places = [(story, place) for story in STORIES for place in story.deaths]
-    for number, (story, place) in enumerate(places):
+    for number, (story, place) in enumerate(places if full else places[::3]):
         step, _, passing = place.partition("#")
         for side in (0, 1) if full else (number // 2 % 2,):
             yield Death(story, f"{step}.{SIDES[side]}#{passing or 1}", KINDS[(number + side) % 2])

@@ -79,7 +79,8 @@ def test_an_alert_arrives_once_and_its_end_closes_it(
         exporter.values[("shop_up", "shop-1")] = 1
         eventually(lambda: bool(kept(state="resolved")), "no end arrived")
     [over] = kept(state="resolved")
-    [fired] = kept(state="firing")
+    assert kept(state="firing") == []
+    [fired] = kept(before=over.seq)
     assert (over.closes, fired.ended_by, fired.open) == (fired.seq, over.seq, False)
     assert fired.ended_at == over.event.ends_at
 
@@ -94,7 +95,8 @@ def test_polling_follows_the_routing_and_closes_an_alert_that_resolved_while_sil
         intake.healing.run()
         return [
             (stored.event.labels["env"], stored.open)
-            for stored in made.store.read(lambda tx: tx.events.list(Page(state="firing")))
+            for stored in made.store.read(lambda tx: tx.events.list(Page()))
+            if not stored.event.resolved
         ]
 
     with (

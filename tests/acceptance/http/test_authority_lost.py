@@ -8,7 +8,6 @@ import pytest
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.web.console import pages
-from tests.acceptance.cli.world import eventually
 from tests.acceptance.http.test_roles import MATRIX, address
 from tests.acceptance.http.world import World
 
@@ -60,9 +59,15 @@ CONSOLE_PAGES = {
     "/incidents/{id}": ["/incidents/INC-1"],
     "/incidents/{id}/markdown": ["/incidents/INC-1/markdown"],
     "/approvals": ["/approvals"],
-    "/activity": [f"/activity?topic={topic}" for topic in pages.ACTIVITY],
+    "/activity": [f"/activity?topic={topic}" for topic in ("", "decisions")],
     "/records/{id}": ["/records/A-1", "/records/D-1", "/records/X-1"],
-    "/policy": ["/policy"],
+    "/policy": ["/policy", "/policy?target=web"],
+    "/inbox": ["/inbox?follow=A-1"],
+    "/help": ["/help"],
+    "/services/{name}/activity": ["/services/web/activity"],
+    "/services/{name}/policy": ["/services/web/policy"],
+    "/services/{name}/snapshots/{id}": [],  # only containers have copies
+    "/services/{name}/snapshots/{id}/download": [],
     "/freezes": ["/freezes"],
     "/updates": ["/updates"],
     "/help/{entry}": ["/help/failed-job"],
@@ -79,8 +84,6 @@ def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: World) -> 
     world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "retired"})
     browser = world.browser(Role.OPERATOR)
     assert "needs the role approver" in browser.page("approvals")
-    # The analysis of the ledger reads in the background, and the Policy page shows its failure in place.
-    eventually(lambda: world.client().get("/policy/suggestions").json()["report"])
     for path in itertools.chain(*CONSOLE_PAGES.values()):
         for reads_before in itertools.count():
             world.store.breaks_after(reads_before, once=True)

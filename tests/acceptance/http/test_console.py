@@ -14,17 +14,18 @@ import pytest
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.auth.sessions import LIFETIME_S
+from fleetwarden.app.console.activity import TOPICS as ACTIVITY
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from fleetwarden.testing.substrate import Answer, Delivery
-from fleetwarden.web.console.pages import ACTIVITY
 from tests.acceptance.http.world import ORIGIN, Browser, World
 
 PAGES = (
     "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1",
-    "incidents", "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
+    "incidents", "inbox", "updates", "services/web/activity", "services/web/policy",
+    "propose?kind=stop_service&target=web", *(f"activity?topic={topic}" for topic in ACTIVITY),
 )  # fmt: skip
 FORMS = (
     "/logout",
@@ -35,6 +36,7 @@ FORMS = (
     "/page/service",
     "/page/breaker",
     "/page/quarantine",
+    "/page/snapshot",
 )
 ATTACK = '"><script>alert(1)</script><img src=x onerror=alert(2)>{{ 7*7 }}</textarea>'
 
@@ -130,10 +132,9 @@ def test_the_console_explains_a_pending_approval_in_plain_words(world: World) ->
         "1 degraded",
         "nothing frozen",
         "1 waiting for approval",
-        "restart web#0 A-1",
+        "Restart replica 0 of web?",
         "web#0 is down",
-        "1/2",
-        "fixed",
+        "1 of 2",
         "needs the role approver",
     ):
         assert words in text
@@ -145,8 +146,8 @@ def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
     job_id = world.ask_for_restart()
     browser = world.browser(Role.APPROVER)
     answer = browser.send("/page/approvals", job_id=job_id, decision="approved", reason="only the cache")
-    assert (answer.status_code, answer.headers["location"]) == (303, "/")
-    assert browser.message().startswith("web: the restart of replica 0 is granted")
+    assert (answer.status_code, answer.headers["location"]) == (303, "/?follow=A-1")
+    assert browser.message().startswith("Restart replica 0 of web: approved")
     for _ in range(3):
         world.look()
     assert world.called() == ["restart_service web"]
@@ -192,9 +193,9 @@ def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
     browser.send("/page/freeze", on="yes")
     text = Seen(browser.page("freezes")).text
     assert "Frozen: nothing acts" in text
-    assert "frozen by operator-person" in text
+    assert "Frozen by operator-person" in text
     browser.send("/page/freeze", on="no")
-    assert "The freeze is lifted" in browser.message()
+    assert "The freeze was lifted" in browser.message()
     assert world.client().get("/freeze").json()["frozen"] is False
     browser.send("/page/freeze", on="perhaps")
     assert "nothing was changed" in browser.message()
@@ -206,7 +207,7 @@ def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(worl
     assert "nothing acts" not in Seen(browser.page()).text
     browser.send("/page/freeze", on="yes")
     browser.send("/page/freeze", on="no")
-    assert "The freeze is lifted. Still frozen: service web by admin-person." in browser.message()
+    assert "The freeze was lifted. Still frozen: service web by admin-person." in browser.message()
     left = world.client().get("/freeze").json()["freezes"]
     assert [(one["scope"], one["value"]) for one in left] == [("service", "web")]
 
@@ -273,7 +274,7 @@ def test_a_form_of_this_page_passes_with_the_headers_that_a_browser_sends(world:
         b"\xff\xfe",
         b"a=%FF%FE",
         b"on=yes&on=no",
-        b"&".join(b"f%d=1" % n for n in range(50)),
+        b"&".join(b"f%d=1" % n for n in range(100)),
         b"reason=%00",
         b"x" * 300_000,
     ],
@@ -383,8 +384,8 @@ def test_a_dry_run_says_would(tmp_path: Path) -> None:
         text = Seen(world.browser(Role.VIEWER).page("activity")).text
     finally:
         world.close()
-    assert "would restart dry#0 (dry run)" in text
-    assert "nothing was changed" in text
+    assert "Restart replica 0 of dry (dry run)" in text
+    assert "Nothing was changed" in text
     assert world.called() == []
 
 
@@ -407,7 +408,7 @@ def test_an_override_set_on_the_service_page_can_be_cleared_there(world):
     world.work()
     assert "Clear override" in browser.page("services/web")
     browser.send("/page/service", target="web", change="clear")
-    assert browser.message() == "Override O-1 is cleared."
+    assert browser.message() == "The override of web was cleared."
     assert world.client().get("/services/web").json()["desired"]["replicas"] == 2
 
 
@@ -426,10 +427,10 @@ def test_drift_is_resolved_on_the_service_page(world, change, replicas):
 
 def test_a_timed_freeze_marks_its_service_until_it_expires(world):
     browser = world.browser(Role.OPERATOR)
-    browser.send("/page/freeze", on="yes", scope="service", value="web", **{"for": "2h"})
-    assert all(">frozen</span>" in browser.page(path) for path in ("", "services/web"))
+    browser.send("/page/freeze", on="yes", what="service:web", **{"for": "2h"})
+    assert (">Frozen</span>" in browser.page(), "Freeze of service web" in browser.page("services/web")) == (True, True)
     world.clock.advance(7201)
-    assert ">frozen</span>" not in browser.page()
+    assert ">Frozen</span>" not in browser.page()
 
 
 def test_the_service_page_shows_each_event_once_and_charts_a_short_outage(world):
@@ -444,15 +445,15 @@ def test_the_service_page_shows_each_event_once_and_charts_a_short_outage(world)
     world.look()
     world.look()
     page = browser.page("services/web")
-    assert sorted(re.findall(r'/records/([ADX]-\d)">Details', page)) == ["A-1", "X-1"]
-    assert "approved by admin-person" in page
+    history = browser.page("services/web/activity")
+    assert (re.findall(r"/records/([ADX]-\d)", history), "approved by admin-person" in history) == (["X-1"], True)
     [chart] = [tag["data-chart"] for tag in Seen(page).all_of("div") if "data-chart" in tag]
     assert [ready for _, ready in json.loads(chart)["series"]["ready"]][:3] == [2, 1, 2]
-    assert "approval required" in browser.page("activity?topic=decisions")
+    assert "Approval required" in browser.page("activity?topic=decisions")
 
 
 def test_an_alert_that_was_resolved_is_not_shown_as_firing(world):
     for status in ("down", "up"):
         world.client().post("/events", json={"service": "web", "status": status})
         world.clock.advance(5)
-    assert ">firing<" not in world.browser().page("activity?topic=events")
+    assert ">Firing<" not in world.browser().page("activity?topic=events")

@@ -15,5 +15,5 @@ def test_a_requester_is_offered_approve_only_with_self_approval(world, allowed):
     world.look()
     world.client().post("/actions", json={"kind": "stop_service", "target": "web", "reason": "test"})
     own = world.browser().page("approvals")
-    assert ("Approve A-1" in own, "you requested it" in own, "Reject A-1" in own) == (allowed, not allowed, True)
-    assert "Approve A-1" in world.browser(Role.APPROVER).page("approvals")
+    assert ("approved A-1" in own, "you requested it" in own, "denied A-1" in own) == (allowed, not allowed, True)
+    assert "approved A-1" in world.browser(Role.APPROVER).page("approvals")

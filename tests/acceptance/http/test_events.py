@@ -64,11 +64,12 @@ def test_an_alert_is_kept_answered_and_given_its_step(world: World) -> None:
     again = sending(world).post("/events", json=group(down)).json()
     assert (again["accepted"], again["duplicates"]) == (0, 1)
     assert again["events"][0] == {**first, "work_id": None}
+    listed = look.get("/events", params={"target": "web", "state": "firing"}).json()
+    assert [one["id"] for one in listed["items"]] == [first["event_id"]]
     over = sending(world).post("/events", json=group({**down, "status": "resolved", "endsAt": down["startsAt"]})).json()
     ended = look.get(f"/events/{first['event_id']}").json()
     assert (ended["open"], ended["ended_by"]) == (False, over["events"][0]["event_id"])
-    listed = look.get("/events", params={"target": "web", "state": "firing"}).json()
-    assert [one["id"] for one in listed["items"]] == [first["event_id"]]
+    assert look.get("/events", params={"target": "web", "state": "firing"}).json()["items"] == []
     metrics = world.bare.get("/metrics", headers={"Authorization": f"Bearer {world.secrets[Role.VIEWER]}"}).text
     assert 'fleetwarden_events_accepted_total{severity="critical",source="alertmanager"} 2.0' in metrics
 

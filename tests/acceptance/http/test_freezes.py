@@ -57,7 +57,7 @@ def test_the_form_lists_the_kinds_including_those_of_the_ledger(free):
     asked = free.client().post("/actions", json={"kind": "purge_cache", "target": "web", "reason": "stale"})
     assert asked.status_code < 300, asked.text
     page = free.browser().page("freezes")
-    assert {"stop_service", "purge_cache"} <= set(re.findall(r"<option>(\w+)", page))
+    assert {"stop_service", "purge_cache"} <= set(re.findall(r'<option value="kind:(\w+)"', page))
     assert freeze(free, kind="purge_cache").status_code == 200
 
 

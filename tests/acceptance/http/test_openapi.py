@@ -66,7 +66,7 @@ WITHOUT_INPUT = {
     )
 } | {("post", "/policy/suggestions"), ("post", "/updates/check")}
 CASES = [
-    (method, path, mode)
+    pytest.param(method, path, mode, marks=() if mode is GenerationMode.POSITIVE else pytest.mark.deep)
     for method, path in sorted(set(MATRIX) - NOT_GENERATED)
     for mode in GenerationMode
     if mode is GenerationMode.POSITIVE or (method, path) not in WITHOUT_INPUT

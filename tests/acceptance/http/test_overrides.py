@@ -49,7 +49,7 @@ def test_an_override_outranks_the_files_until_it_is_cleared(free):
     assert "override O-1" in shown["reason"]
     [note] = shown["notes"]
     assert "fleetwarden override clear web" in note
-    assert "override O-1 of operator-person" in free.browser().page()
+    assert "Set to 3 replicas by operator-person" in free.browser().page()
     explained = free.client().get("/services/web/explain").json()
     assert explained["overrides"]["id"] == "O-1"
     cleared = free.client(Role.OPERATOR).delete("/services/web/override", params={"reason": "over"})
@@ -159,7 +159,8 @@ def test_drift_is_shown_with_the_commands_that_resolve_it(free):
         ("replicas", "2", "5", "joe")
     ]
     explained = free.client().get("/services/web/explain").json()
-    for told in (shown["reason"], explained["reason"], free.browser().page()):
+    assert all(label in free.browser().page("services/web") for label in ("Keep the change", "Revert the change"))
+    for told in (shown["reason"], explained["reason"]):
         assert "fleetwarden adopt web" in told
         assert "fleetwarden reassert web" in told
     refused = free.client(Role.VIEWER).post("/services/web/reassert", json={})

@@ -48,12 +48,15 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("post", "/services/{name}/updates/skip"): (OPERATE, {}),
     ("post", "/services/{name}/updates/pause"): (OPERATE, {"reason": "month end"}),
     ("post", "/services/{name}/updates/resume"): (OPERATE, {}),
+    ("post", "/services/{name}/updates/unhold"): (OPERATE, {}),
     ("get", "/services/{name}"): (LOOK, None),
     ("get", "/services/{name}/explain"): (LOOK, None),
     ("get", "/services/{name}/history"): (LOOK, None),
     ("get", "/services/{name}/shadow"): (LOOK, None),
     ("get", "/services/{name}/versions"): (LOOK, None),
     ("get", "/services/{name}/logs"): (LOOK, None),
+    ("get", "/services/{name}/releases"): (LOOK, None),
+    ("post", "/actions/preview"): (LOOK, {"kind": "restart_service", "target": "web"}),
     ("put", "/services/{name}/override"): (OPERATE, {"replicas": 2, "reason": "load"}),
     ("delete", "/services/{name}/override"): (OPERATE, None),
     ("post", "/services/{name}/adopt"): (OPERATE, {"reason": "right"}),
@@ -96,6 +99,7 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("get", "/notify"): (LOOK, None),
     ("post", "/notify/test"): (OPERATE, {"target": "oncall"}),
     ("get", "/doctor"): (LOOK, None),
+    ("post", "/services/{name}/alerts/dismiss"): (OPERATE, {"reason": "stale"}),
     ("post", "/services/{name}/quarantine/clear"): (OPERATE, {"reason": "mended"}),
     ("get", "/services/{name}/rollout"): (LOOK, None),
     ("post", "/services/{name}/rollout/{command}"): (OPERATE, {"reason": "looks wrong"}),
@@ -104,6 +108,7 @@ MATRIX: dict[tuple[str, str], tuple[set[Role], Any]] = {
     ("delete", "/services/{name}/snapshots/{id}"): (OPERATE, None),
     ("get", "/services/{name}/snapshots/{id}/files"): (ADMINISTER, None),
     ("get", "/services/{name}/snapshots/{id}/archive"): (ADMINISTER, None),
+    ("get", "/concerns"): (LOOK, None),
     ("get", "/incidents"): (LOOK, None),
     ("get", "/incidents/{id}"): (LOOK, None),
     ("get", "/incidents/{id}/markdown"): (LOOK, None),
@@ -163,6 +168,8 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
         "/sso/callback",
     }
     pages |= {"/approvals", "/activity", "/policy", "/freezes", "/help/{entry}"}
+    pages |= {"/inbox", "/help", "/page/snapshot", "/services/{name}/activity", "/services/{name}/policy"}
+    pages |= {"/services/{name}/snapshots/{id}", "/services/{name}/snapshots/{id}/download"}
     assert open_to_all == {"/livez", "/readyz", "/metrics", "/api/openapi.json", *pages}
 
 

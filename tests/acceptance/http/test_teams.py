@@ -133,7 +133,7 @@ def test_several_freezes_coexist_and_each_shows_its_scope(two: World) -> None:
     two.plane.tick("expiry")
     assert client.get("/services/web").json()["freeze"] == client.get("/services/db").json()["freeze"]
     told = [one["summary"] for one in client.get("/journal", params={"kind": "notice"}).json()["items"]]
-    assert any(one.startswith("the freeze of group front by admin-person expired") for one in told)
+    assert any("the freeze of group front by admin-person expired" in one for one in told)
 
 
 def test_lifting_one_scope_leaves_the_others(two: World) -> None:

@@ -12,7 +12,7 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.releases import versions
 from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.testing import a_service
 from tests.acceptance.http.world import World

@@ -188,6 +188,7 @@ class Browser:
 
     def __init__(self, world: World) -> None:
         self.http = TestClient(world.app, base_url=ORIGIN, follow_redirects=False)
+        self.led_to = "/"
 
     def sign_in(self, secret: str) -> Response:
         return self.http.post("/login", data={"token": secret})
@@ -206,9 +207,12 @@ class Browser:
     def send(self, address: str, *, headers: Mapping[str, str] = MappingProxyType({}), **fields: str) -> Response:
         """Send one of the page's forms with its secret."""
         data = {"form_secret": self.form_secret(), **fields}
-        return self.http.post(address, data=data, headers=dict(headers))
+        answer = self.http.post(address, data=data, headers=dict(headers))
+        self.led_to = answer.headers.get("location", "/")
+        return answer
 
     def message(self) -> str:
         """What the page says that the last form led to; empty if nothing."""
-        found = re.search(r'<p class="message \w+" role="status">(.*?)</p>', self.page(), re.DOTALL)
-        return re.sub(r"<[^>]*>", "", found[1]) if found else ""
+        shown = self.page(self.led_to[1:])
+        found = re.search(r'(?:<p id="flash"|<div class="item toast")[^>]*>(.*?)</p>', shown, re.DOTALL)
+        return " ".join(re.sub(r"<[^>]*>", "", found[1]).split()) if found else ""

@@ -1,12 +1,18 @@
 """Remedies on a real cluster, from the alerts of a real Prometheus and Alertmanager, without a `match`."""
 
+import json
+import time
+
 import pytest
 
 from tests.acceptance.cli.world import AUTO
 from tests.acceptance.kubernetes.test_plane import PROBED
 from tests.kubernetes_rig.cluster import V1, V2
-from tests.kubernetes_rig.plane import plane_for
+from tests.kubernetes_rig.plane import SCALING, plane_for
 from tests.remedies import PROBE, SERVE, assert_helped, ended_run, metrics_of, monitoring, playbooks, reports
+from tests.webhook import webhook
+
+__all__ = ["webhook"]  # the fixture
 
 pytestmark = [pytest.mark.deep, *map(pytest.mark.needs, ("kubernetes", "prometheus", "alertmanager"))]
 
@@ -76,3 +82,75 @@ def test_a_remedy_that_cannot_help_is_reported_once_and_not_repeated(plane, kube
         [(severity, text)] = reports(plane)
     assert (severity, "did not help" in text) == ("critical", True)
     assert [each["source"] for each in plane.items("/executions")] == ["playbook", "reconciler"]
+
+
+def test_a_bad_release_that_a_tool_keeps_applying_is_never_verified_resolved_or_returned_to(
+    plane, kube, tmp_path, webhook
+):
+    plane.write("notify.yml", json.dumps({"targets": {"pager": {"url": webhook.url}}, "routes": [{"to": ["pager"]}]}))
+    entry = {"name": "web", "replicas": 1, "kubernetes": kube.block("front"), "rollout": {"roll_back_external": True}}
+    plane.declare(entry | {"watch": {"window_s": 45, "grace_s": 2}})
+    failed_at, applied_at = [], [0.0]
+
+    def measure():
+        """Like the rate of errors over the last minute."""
+        for pod in ready_pods(kube)[:1]:
+            done = kube.kubectl("exec", pod, "--", *PROBE, check=False)
+            failed_at.extend([time.monotonic()] * ("500" in getattr(done, "stdout", done)))
+        return {"probe_errors": int(bool(failed_at) and time.monotonic() - failed_at[-1] < 60)}
+
+    def syncing(condition):
+        def check():
+            if time.monotonic() - applied_at[0] >= 30:
+                kube.kubectl("set", "image", "deployment/front", f"main={V2}")
+                applied_at[0] = time.monotonic()
+            return condition()
+
+        return plane.until(check)
+
+    def verdicts():
+        return [each["status"] for each in plane.items("/watches") if each["version"] == V2]
+
+    def pages():
+        return [body["summary"] for _, body in webhook.accepted if body["severity"] == "critical"]
+
+    with monitoring(plane, tmp_path, {"namespace": kube.name, "deployment": "front"}, measure):
+        syncing(lambda: plane.items("/executions"))
+        assert "kubectl set has applied it again" in syncing(pages)[0]
+        syncing(lambda: "unobserved" in verdicts())
+        [incident] = plane.items("/incidents")
+        assert (incident["state"], plane.web()["availability"], kube.image("front")) == ("open", "alerting", V2)
+
+        crashing = {"template": {"spec": {"containers": [{"name": "main", "command": ["false"]}]}}}
+        kube.patch({"spec": {"strategy": {"type": "Recreate", "rollingUpdate": None}}}, "front")
+        kube.kubectl("patch", "deployment/front", "-p", json.dumps({"spec": crashing}))
+        plane.until(lambda: len(plane.items("/executions")) == 2)
+        assert kube.image("front") == V1
+        resolved = plane.until(lambda: [body for _, body in webhook.accepted if body["resolved"]])
+    [alert] = [each for each in plane.items("/events") if each["state"] == "firing"]
+    [incident] = plane.items("/incidents")
+    assert (len(resolved), alert["ended_at"] < incident["resolved_at"]) == (1, True)
+    assert all(each["ended_at"] > alert["ended_at"] for each in plane.items("/watches?state=success"))
+    assert "success" not in verdicts()
+
+
+def test_approvals_are_withdrawn_once_another_revision_is_released(plane, kube):
+    rules = "".join(
+        f"  - {{kind: {kind}_service, target: web, tier: approval_required}}\n" for kind in ("scale", "rollback")
+    )
+    plane.write("policy.yml", AUTO + rules)
+    kube.kubectl("set", "image", "deployment/front", f"main={V2}")
+    plane.until(lambda: plane.items("/watches?state=success"))
+    plane.declare({"name": "web", "kubernetes": kube.block("front"), "scaling": SCALING})
+    plane.load = 300
+    plane.until(lambda: plane.items("/approvals"))
+    plane.run("rollback", "web", "--reason", "errors")
+    pending = plane.items("/approvals?state=pending")
+    assert {each["kind"] for each in pending} == {"scale_service", "rollback_service"}
+    kube.kubectl("set", "env", "deployment/front", "FIXED=1")
+
+    def notes():
+        return [plane.ask(f"/approvals/{each['id']}")["note"] for each in pending]
+
+    plane.until(lambda: all(notes()))
+    assert all("another revision of web has been released" in note for note in notes()), notes()

@@ -20,8 +20,11 @@ from tests.registries import login_file, real_registry
 
 pytestmark = pytest.mark.needs("docker", "registry")
 WATCHTOWER = "com.centurylinklabs.watchtower."
-SNAPSHOT = {"fleetwarden.follow": "digest", "fleetwarden.rollout.snapshot": "/data"}
-CRASHES_LATER = "echo ok >/tmp/index.html; httpd -p 8080 -h /tmp; sleep 8; echo 'FATAL: no such column: tags'; exit 1"
+FOLLOWS = {"fleetwarden.follow": "digest"}
+CRASHES_LATER = (
+    "echo 1.1 >/data/schema; echo ok >/tmp/index.html; httpd -p 8080 -h /tmp; sleep 8; "
+    "echo 'FATAL: no such column: tags'; exit 1"
+)
 
 
 class Home:
@@ -110,7 +113,7 @@ def test_run_one_container(home, ntfy):  # noqa: F811
 @pytest.mark.needs("chromium")
 def test_the_picture_of_the_console(home):
     """The README's picture: a release that failed after it was ready, on a desktop and on a phone."""
-    home.run(notes=SNAPSHOT)
+    home.run(notes=FOLLOWS)
     plane = home.manage(FLEET_NOTIFY="")
     home.images.push("notes", "latest", "1.1", CRASHES_LATER)
     home.world.run("updates", "check")

@@ -79,6 +79,7 @@ def test_from_dry_run_to_live(world):
         page.run()
 
 
+@pytest.mark.deep
 @pytest.mark.needs("prometheus")
 def test_scale_on_load(world, exporter, tmp_path_factory):  # noqa: F811
     exporter.values = {("jobs_waiting", "shop"): 450}
@@ -214,6 +215,7 @@ def test_extend_in_python(world):
         page.shows("my_plane.py up", lambda: plane.text)
 
 
+@pytest.mark.deep
 def test_add_a_substrate(world):
     local = {".venv/bin/python -m pytest": f"cd {ROOT} && {Path(sys.executable)} -m pytest -p no:cacheprovider"}
     with how_to("add-a-substrate", world, local) as page:

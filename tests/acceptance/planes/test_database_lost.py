@@ -35,6 +35,7 @@ def kill_and_see_it_repaired(hosts: Hosts) -> None:
     ]
 
 
+@pytest.mark.deep
 def test_planes_survive_cut_connections_and_a_restart_of_the_database(
     make_hosts: MakeHosts, own_server: Cluster
 ) -> None:

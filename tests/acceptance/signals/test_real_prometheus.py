@@ -167,6 +167,7 @@ POLICY = (
 )
 
 
+@pytest.mark.deep
 def test_a_fleet_of_processes_follows_the_load_up_and_down(tmp_path: Path, server: str, exporter: Exporter) -> None:
     exporter.values = {("jobs", "worker"): 50}
     (tmp_path / "fleet.yml").write_text(REGISTRY.format(python=sys.executable))

@@ -7,6 +7,7 @@ import json
 import logging
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from types import SimpleNamespace
 from urllib.parse import unquote
 
 import apprise
@@ -18,12 +19,12 @@ from fleetwarden.adapters.notifications import apprise_channel, pagers
 from fleetwarden.adapters.notifications.channel import TargetChannel, destination
 from fleetwarden.adapters.notifications.webhook import Webhook
 from fleetwarden.app.config.check import check_notify
-from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.domain.errors import FleetError, Misconfigured, Retryable
+from fleetwarden.domain.errors import FleetError, Misconfigured, Retryable, Throttled
 from fleetwarden.domain.notifications.fitting import fit
 from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.ports.notices import MessageRejected
+from fleetwarden.wording.layout import message_of
 from tests.ntfy import ntfy
 
 __all__ = ["ntfy"]  # the fixture
@@ -35,6 +36,7 @@ SECRET = "whsec_" + base64.b64encode(KEY).decode()
 
 def message(*summaries, severity="critical", key="incident:shop/1", resolved=False, quiet=False):
     lines = tuple(Line(at=1, summary=summary) for summary in summaries or ["shop is down"])
+    story = {"title": lines[0].summary, "details": summaries[1:]}
     delivery = Delivery(
         seq=5,
         at=1,
@@ -48,9 +50,9 @@ def message(*summaries, severity="critical", key="incident:shop/1", resolved=Fal
         last_entry=1,
         not_before=1,
         key=key,
-        fields=Fields(kind="incident", resolved=resolved, incident="INC-3", approval="A-7"),
+        fields=Fields(kind="incident", resolved=resolved, incident="INC-3", approval="A-7", **(story if quiet else {})),
     )
-    return message_of(delivery, "h1", LINK, quiet=quiet)
+    return message_of(delivery, "h1", LINK)
 
 
 LONG = message(*(f"shop {number} " + "障害_* 🔥" * 200 for number in range(10)))
@@ -70,6 +72,8 @@ class Handler(BaseHTTPRequestHandler):
         self.server.requests.append((self.headers, raw))
         self.send_response(self.server.judge(self.path, json.loads(raw)))
         self.send_header("Location", "/elsewhere")
+        if self.path == "/busy":
+            self.send_header("Retry-After", "60")
         self.end_headers()
 
     def log_message(self, *_):
@@ -287,3 +291,62 @@ def test_a_short_limit_cuts_the_state_before_the_next_step():
 def test_an_alarm_clock_does_not_ring_for_a_resolve(pager, send):
     assert "would open a new alert" in send(f"lfg://{'a' * 32}", message(resolved=True))
     assert pager.requests == []
+
+
+def test_a_webhook_that_asks_for_a_pause_says_for_how_long(service, send):
+    service.judge = lambda *_: 429
+    with pytest.raises(Throttled) as raised:
+        send(f"{service.url}/busy", message())
+    assert raised.value.retry_after_s == 60
+
+
+class Matrix(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"] or 0))
+        self.server.requests.append(self.path)
+        self.send_response(200)
+        self.end_headers()
+        answer = {"access_token": "token", "home_server": "home", "user_id": "@plane:home", "room_id": "!ops:home"}
+        self.wfile.write(json.dumps(answer).encode())
+
+    do_PUT = do_GET = do_POST  # noqa: N815
+
+    def log_message(self, *_):
+        pass
+
+
+def test_matrix_gets_one_login_for_many_messages_and_another_after_a_new_password(service, send, monkeypatch):
+    service.RequestHandlerClass = Matrix
+    monkeypatch.setattr(apprise.URLBase, "throttle", lambda *_, **__: None)
+    for password in ["first"] * 6 + ["second"]:
+        send(f"matrix://plane:{password}@127.0.0.1:{service.server_port}/!ops:home?discovery=no&e2ee=no", message())
+    counts = [sum(part in path for path in service.requests) for part in ("/login", "/send/")]
+    assert counts == [2, 7]
+
+
+@pytest.mark.parametrize(
+    ("url", "field", "low", "high"),
+    [
+        ("tgram://123456789:abcdefg_hijklmnop/1000", "disable_notification", True, False),
+        ("tgram://123456789:abcdefg_hijklmnop/1000?silent=no", "disable_notification", False, False),
+        (f"discord://{'1' * 18}/{'t' * 64}", "flags", 4100, 4),
+    ],
+)
+def test_a_report_does_not_ring_like_a_page(send, monkeypatch, url, field, low, high):
+    posted = []
+
+    def post(_, data, **__):
+        posted.append(json.loads(data))
+        return SimpleNamespace(status_code=200, headers={}, content=b"{}")
+
+    monkeypatch.setattr(requests, "post", post)
+    for severity in ("info", "critical"):
+        send(url, message(severity=severity, quiet=True))
+    assert [each[field] for each in posted] == [low, high]
+
+
+def test_a_long_report_loses_its_links_before_its_lines(service, send):
+    lines = [f"service-{number} 1.0 → 2.0 https://example.org/{'notes/' * 20}" for number in range(40)]
+    send(f"ntfy://127.0.0.1:{service.server_port}/ops", message("40 updated", *lines, severity="info", quiet=True))
+    body = json.loads(service.requests[0][1])["message"]
+    assert ("service-39 1.0 → 2.0" in body, "example.org" in body, LINK in body) == (True, False, True)

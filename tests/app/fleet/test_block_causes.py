@@ -27,6 +27,7 @@ from fleetwarden.controllers.admission.preconditions import Stage
 from fleetwarden.domain.blocks import CAUSES, Cause
 from fleetwarden.domain.health import FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, moment
+from fleetwarden.domain.next_steps import command_of
 from fleetwarden.store.repositories.autoscaling.cooldowns import StoredCooldowns
 from fleetwarden.testing import Answer, Delivery, FakeSubstrate
 from fleetwarden.web.server import serve
@@ -585,7 +586,7 @@ def replica_recovered_by_itself(fleet):
 def causes(*reaches):
     """The causes of these reaches. A remedy that acts needs a server, so only three of those run in the fast tier."""
     chosen = [cause for cause, entry in SCENARIOS.items() if entry.reach in reaches]
-    fast = {cause for cause in Cause if CAUSES[cause].command.startswith(DIAGNOSTIC)}
+    fast = {cause for cause in Cause if command_of(CAUSES[cause].verb).startswith(DIAGNOSTIC)}
     fast |= {Cause.FREEZE, Cause.APPROVAL, Cause.RATE}
     return [pytest.param(cause, marks=() if cause in fast else pytest.mark.slow) for cause in chosen]
 

@@ -31,7 +31,9 @@ class Written:
 def logs(*, here: bool = True, source: bool = True) -> ReplicaLogs:
     files = SimpleNamespace(current=lambda: a_configuration(a_fleet(a_service("web", process=True))))
     shared = SimpleNamespace(configuration=SimpleNamespace(is_here=lambda _: here), profile=lambda _: None)
-    return ReplicaLogs(cast(Any, files), CaptureCollector({"process": Written()} if source else {}), cast(Any, shared))
+    return ReplicaLogs(
+        cast(Any, files), CaptureCollector({"process": Written()} if source else {}), cast(Any, shared), lambda *_: None
+    )
 
 
 def test_lines_are_redacted() -> None:

@@ -56,13 +56,13 @@ def test_a_stale_vote_does_not_complete_a_quorum_even_before_a_pass_runs(fleet):
     fleet.approve_as(fleet.sign_in("alice"))
     fleet.provider.account("alice")
     fleet.clock.advance(300)
-    assert "1 of 2" in fleet.approve_as(fleet.sign_in("bob"))
+    assert "needs 2 approvers, has 1" in fleet.approve_as(fleet.sign_in("bob"))
 
 
 def test_a_grant_does_not_run_after_a_restart_if_a_voter_was_removed(fleet):
     fleet.propose("restart")
     fleet.approve_as(fleet.sign_in("alice"))
-    assert "is granted" in fleet.approve_as(fleet.sign_in("bob"))
+    assert ": approved" in fleet.approve_as(fleet.sign_in("bob"))
     fleet.provider.account("alice")
     fleet.clock.advance(300)
     fleet.plane.sso.resume()
@@ -79,7 +79,7 @@ def test_the_vote_of_a_member_outlasts_their_session_and_a_short_outage(fleet):
     assert "Sign in with" in user.open("/")
     for fleet.provider.down in (False, True, False):
         fleet.wait(150)
-    assert "is granted" in fleet.approve_as(fleet.sign_in("bob"))
+    assert ": approved" in fleet.approve_as(fleet.sign_in("bob"))
     fleet.run(passes=(*PASSES, "supervision"))
     assert fleet.calls() == ["restart"]
 

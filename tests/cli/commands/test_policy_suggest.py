@@ -3,13 +3,10 @@
 import json
 import random
 import subprocess
-from types import SimpleNamespace
 
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.web.application import create_app
-from tests.acceptance.http.world import Browser
 from tests.app.fleet.test_block_causes import served
 from tests.app.site import site as site  # noqa: PLC0414
 
@@ -92,11 +89,6 @@ def test_a_running_plane_analyses_once_for_the_command_and_the_console(shell, si
     report = json.loads(ran.out)
     assert report["replay"]["approvals_removed"] == 10
     site.clock.advance(60)
-    browser = Browser(SimpleNamespace(app=create_app(site.plane, on_shutdown=lambda: None)))
-    browser.sign_in(token["secret"])
-    page = browser.page("policy")
-    assert report["summary"] in page
-    assert report["findings"][0]["evidence"] in page
     assert site.plane.components.suggestions.latest(local_admin())["report"]["at"] == report["at"]
 
 

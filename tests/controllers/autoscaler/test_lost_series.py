@@ -26,3 +26,17 @@ def test_a_total_of_fewer_series_shrinks_nothing_and_says_so(bench: Bench, resta
     world.signals.set("web", "q", 20, series=5)
     world.tick()
     assert world.code() == "intent_accepted"
+
+
+@pytest.mark.parametrize("down_s", [30, 3600])
+def test_a_restart_does_not_forget_that_a_scale_down_explains_fewer_series(bench: Bench, down_s: int) -> None:
+    world = Scaling(bench, scaled(max=8, scale_down_stabilization_samples=1, cooldown_s=0))
+    bench.substrate.boot("web", 8)
+    world.signals.set("web", "q", 40, series=8)
+    for _ in range(3):  # the series of the removed replicas are still reported
+        world.round()
+    assert world.count() == 4
+    world.restart()
+    world.signals.set("web", "q", 20, series=4)
+    world.round(down_s)
+    assert world.count() == 2

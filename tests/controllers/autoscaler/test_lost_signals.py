@@ -75,7 +75,7 @@ def test_the_outage_of_a_source_is_one_notification_that_counts_its_services(sit
     entries = site.plane.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=50)))
     [summary] = [entry.summary for entry in entries if "scaling signal" in entry.summary]
     assert summary.startswith(f"the source {site.signals.name} has failed")
-    assert summary.endswith("3 services lack a scaling signal (api, mail, web): connection refused")
+    assert summary.endswith("3 services lack a scaling signal (api, mail and web): connection refused")
     site.signals.signal_values = FakeSignals({(name, "q"): 1 for name in names}).signal_values
     site.run(420, step=60)
     assert [resolved for _, resolved in alerts(site.plane.store, "no_signal")] == [False, True]

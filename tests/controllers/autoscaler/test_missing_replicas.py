@@ -76,7 +76,7 @@ def test_replicas_that_came_and_go_again_are_a_time_of_their_own(timed: Bench) -
     minutes(world, 8)
     timed.substrate.heal("web", 2)
     minutes(world, 1, load=30)
-    assert timed.store.read(lambda tx: tx.missing_replicas.all()) == {}
+    assert timed.store.read(lambda tx: tx.concerns.open()) == []
     sick(timed)
     minutes(world, 8)
     assert pages(timed) == []

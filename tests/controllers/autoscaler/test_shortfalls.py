@@ -2,7 +2,8 @@
 
 import pytest
 
-from fleetwarden.domain.fleet import Mode
+from fleetwarden.domain.fleet import DesiredState, Mode
+from fleetwarden.ports.desired import OverrideDraft
 from tests.app.test_resolved_notices import alerts
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
@@ -54,3 +55,12 @@ def test_a_dip_does_not_end_a_shortfall_but_a_recovery_does(bench):
 @pytest.mark.parametrize("fields", [{"mode": Mode.OBSERVE}, {"mode": Mode.DRY_RUN}, {"paused": True}, {"max": 9}])
 def test_nothing_is_notified_if_no_limit_of_ours_is_the_cause(bench, fields):
     assert after(Scaling(bench, scaled(**{"max": 2} | fields)), 7, 50) == []
+
+
+@pytest.mark.parametrize(("state", "notices"), [(None, 1), (DesiredState.STOPPED, 0)])
+def test_an_override_below_the_need_is_reported_unless_it_stops_the_service(bench, state, notices):
+    world = Scaling(bench, scaled(max=9))
+    draft = OverrideDraft(service="web", replicas=2, state=state, reason="for a few minutes", by="ada")
+    bench.store.transact("override", lambda tx: tx.service_overrides.put(draft))
+    expected = "the load needs 8, and an override limits it to 2; run fleetwarden override clear web"
+    assert [expected in notice for notice in after(world, 7, 80)] == [True] * notices

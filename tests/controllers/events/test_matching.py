@@ -39,7 +39,10 @@ def on_docker(name, **block):
     return Service(name=name, spec=DockerSpec(**block))
 
 
+LONG = "release-with-a-long-name-and-a-chart-with-a-much-longer-name"
 FLEET = (
+    on_kubernetes("long", "shop", LONG),
+    on_kubernetes("shorter", "shop", LONG[:52]),
     on_kubernetes("feed", "shop", "feed"),
     on_kubernetes("orders", "shop", "orders"),
     on_kubernetes("orders-api", "shop", "orders-api"),
@@ -79,6 +82,18 @@ def of_pod(namespace, pod, container="app"):
         ("KubePodCrashLooping", of_pod("dev", "wiki-6b7f9c8d5-x2k4p", "wiki"), None),
         ("KubePodCrashLooping", of_pod("shop", "orders-29384756-x2k4p"), None),  # of a CronJob
         ("KubePodCrashLooping", of_pod("shop", "orders-backup-x2k4p"), None),  # of a Job or DaemonSet
+        ("KubePodCrashLooping", of_pod("shop", "feed-migrate-x7k2p", "feed"), None),
+        ("KubePodCrashLooping", of_pod("shop", "feed-canary-7d9f8b6c54-abcde", "feed"), None),
+        ("KubePodCrashLooping", of_pod("shop", "sessions-db-master-0", "db"), None),
+        ("KubePodCrashLooping", of_pod("shop", "api-7d9f8b6c54-abcde", "db"), None),  # a sidecar
+        ("Restarts", {"deployment": "api", "container": "feed"}, None),
+        ("Restarts", {"pod": "feed-7d9f8b6c54-abcde", "container": "feed"}, "feed"),
+        ("Restarts", {"namespace": "shop", "container": "feed"}, "feed"),
+        ("KubePodCrashLooping", of_pod("shop", f"{LONG[:58]}x2k4p"), "long"),
+        ("KubePodCrashLooping", of_pod("shop", f"{LONG[:52]}-6b7f9x2k4p"), "shorter"),
+        ("KubeHpaMaxedOut", {**STATE_METRICS, "namespace": "shop", "horizontalpodautoscaler": "web"}, "web.shop"),
+        ("Errors", {"namespace": "shop", "service": "ingress-metrics", "exported_service": "web"}, "web.shop"),
+        ("Errors", {"service": "ingress-metrics", "exported_service": "plain"}, "plain"),
         ("KubePodNotReady", {"namespace": "shop", "pod": "db-2"}, "db"),
         (
             "KubeContainerWaiting",

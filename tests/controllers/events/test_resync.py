@@ -120,7 +120,7 @@ def test_alerts_that_were_left_out_are_found_and_those_that_are_gone_end(
     assert [asking.ask() for _ in range(6)] == [0, 0, 0, 0, 0, 1]  # a source that was restarted knows nothing at first
     [over] = asking.kept(state="resolved")
     assert over.event.fingerprint == "a"
-    assert [stored.open for stored in asking.kept(state="firing")] == [True, False]
+    assert [stored.open for stored in asking.kept(state="firing")] == [True]
     asking.told(group({**known, "status": "resolved", "endsAt": known["startsAt"]}))  # the webhook arrives late
     assert len(asking.kept(state="resolved")) == 1
     assert monitor.asked[0] == ("/api/v2/alerts", "Basic OnMzY3JldA==")

@@ -7,7 +7,7 @@ import pytest
 
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.controllers.execution.rollouts import THREADS
-from fleetwarden.domain.rollouts.revisions import declared
+from fleetwarden.domain.releases.revisions import declared
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from tests.acceptance.cli.world import eventually
 from tests.histories.protocol.stepped_site import SteppedSite

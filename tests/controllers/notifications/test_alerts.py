@@ -4,7 +4,8 @@ import pytest
 
 from fleetwarden.controllers.notifications.delivery import KEPT, NotificationSender
 from fleetwarden.domain.errors import Retryable
-from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
+from fleetwarden.domain.notices import Act, Notice, Told, approval_notice
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.parser import Route
 from fleetwarden.ports.notices import MessageRejected
 from fleetwarden.store.repositories.fleet.incidents import StoredIncidents
@@ -20,6 +21,10 @@ EVERYTHING = Route(to=("oncall",))
 def incident(world, summary=PAGE, severity="critical", *, key="k", closed=False, **more):
     detail = {"incident": "incident", "id": "INC-3", "key": key, "closed": closed, "link": "/incidents/INC-3", **more}
     world.tell(summary, severity=severity, subject="shop", **detail)
+
+
+def notify(world, notice):
+    world.store.transact("tell", lambda tx: tx.journal.notify(notice))
 
 
 def resolve(world, key="k"):
@@ -98,7 +103,7 @@ def test_an_alert_that_outlasts_the_retention_is_resolved_and_then_pruned(store,
 def test_repeats_of_an_error_share_a_key(sqlite):
     world = World(sqlite.open(), EVERYTHING)
     for _ in range(2):
-        world.tell("web: the restart failed", **NoticeKind.ACTION.detail())
+        world.tell("web: the restart failed", notification="action")
         run(world, sqlite.clock, 62, 31)
     assert events(world) == [("action:web", False)] * 2
 
@@ -106,20 +111,34 @@ def test_repeats_of_an_error_share_a_key(sqlite):
 def test_an_incident_pages_in_place_of_the_notices_about_its_services_health(sqlite, monkeypatch):
     monkeypatch.setattr(StoredIncidents, "covering", lambda _, names: {"web"} & set(names))
     world = World(sqlite.open(), EVERYTHING)
-    world.tell("web alert", severity="critical", **NoticeKind.ALERT.detail())
-    world.tell("web break-glass", severity="critical", **NoticeKind.BREAK_GLASS.detail())
-    world.tell("api alert", severity="critical", subject="api", **NoticeKind.ALERT.detail())
+    failing, healthy = Told.ALERT_ON_FAILING_SERVICE, Told.ALERT_ON_HEALTHY_SERVICE
+    told = [
+        (NoticeKind.ALERT, failing, "web"),
+        (NoticeKind.BREAK_GLASS, Told.BREAK_GLASS_USED, "web"),
+        (NoticeKind.ALERT, failing, "api"),
+        (NoticeKind.ALERT, healthy, "web"),
+    ]
+    for kind, code, subject in told:
+        notify(world, Notice(kind=kind, reason=code.of(), actor="gate", subject=subject, severity="critical"))
     world.step()
-    assert world.channel.of("oncall") == ["[warning] web alert", "[critical] web break-glass", "[critical] api alert"]
+    heard = [(message.fields["code"], message.severity) for _, message in world.channel.got]
+    assert heard == [(failing, "warning"), (Told.BREAK_GLASS_USED, "critical"), (failing, "critical")]
+    run(world, sqlite.clock, 62, 31)
+    assert (world.channel.got[-1][1].fields["code"], world.channel.got[-1][1].severity) == (healthy, "critical")
 
 
 def test_routes_select_by_kind_and_stored_messages_keep_the_released_kind(sqlite):
     world = World(sqlite.open(), Route(to=("oncall",), kind=("approval",)))
-    world.tell("web: the restart waits for approval (A-7)", severity="warning", **pending_approval("A-7"))
-    world.tell("web: the restart failed", **NoticeKind.ACTION.detail())
+    notify(
+        world,
+        approval_notice("A-7", Told.APPROVAL_REQUESTED.of(action=Act.THE_RESTART.of(), why="it hangs"), "gate", "web"),
+    )
+    world.tell("web: the restart failed", notification="action")
     run(world, sqlite.clock, 62, 31)
     [(_, message)] = world.channel.got
-    assert message.body.startswith("web: the restart waits for approval (A-7): fleetwarden approvals grant A-7\n")
+    assert message.body.startswith(
+        "web: the restart waits for approval: it hangs (A-7): fleetwarden approvals grant A-7\n"
+    )
     assert world.store.read(lambda tx: tx.deliveries.get(1)).kind == "gate"
 
 

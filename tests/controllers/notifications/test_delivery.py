@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
 
 from fleetwarden.controllers.notifications.delivery import CLAIM, NotificationSender
-from fleetwarden.controllers.notifications.quiet.target import Surroundings
+from fleetwarden.controllers.notifications.records import Surroundings
 from fleetwarden.controllers.notifications.relay import CURSOR, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
-from fleetwarden.domain.errors import Fenced, Retryable
+from fleetwarden.domain.errors import Fenced, Retryable, Throttled
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, WINDOW
 from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
@@ -58,7 +59,7 @@ class World:
 
     def __init__(self, store: Store, *routes: Route, groups: dict[str, str] | None = None) -> None:
         self.store, self.source, self.channel = store, Source(*routes), Channel()
-        services = {name: SimpleNamespace(group=group) for name, group in (groups or {}).items()}
+        services = {name: SimpleNamespace(group=group, host=None) for name, group in (groups or {}).items()}
         self.spreading = NotificationRouter(store, self.source, Surroundings(services.get))
         self.delivering = NotificationSender(store, self.source, self.channel, lambda job: job(), sender="h1")
 
@@ -262,3 +263,18 @@ def test_notices_wait_while_nobody_knows_who_is_told_and_a_target_that_is_gone_i
     world.source.document = NotifyDocument()
     world.delivering.run()
     assert (world.states(), world.channel.got) == (["dead"], [])
+
+
+def test_a_target_that_asks_for_a_pause_gets_no_attempt_during_it(sqlite):
+    world, attempts = World(sqlite.open(), Route(to=("hook",))), []
+
+    def throttle(_):
+        attempts.append(sqlite.clock.monotonic())
+        raise Throttled("too many requests", 60)
+
+    world.channel.before = throttle
+    for number in range(30):
+        world.tell(f"service {number} is down", severity="critical", subject=f"service-{number}")
+        world.step()
+        sqlite.clock.advance(10)
+    assert [later - earlier >= 60 for earlier, later in pairwise(attempts)] == [True] * 4

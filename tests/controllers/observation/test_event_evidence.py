@@ -107,7 +107,7 @@ def test_where_an_observer_is_blind_events_do_not_take_its_place(unseen: Bench) 
 def test_a_firing_alert_is_evidence_until_it_has_gone_five_hours_without_a_delivery(unseen: Bench) -> None:
     down = firing(unseen)
     tell(unseen, down)
-    unseen.clock.advance(5 * 3600 - 0.5)
+    unseen.clock.advance(13 * 3600 - 0.5)
     assert status(unseen) == "down"
     unseen.clock.advance(1)
     assert status(unseen) is None
@@ -129,7 +129,7 @@ def test_a_restart_that_is_granted_five_minutes_after_the_alert_runs(unseen: Ben
 def test_a_grant_says_that_it_cannot_run_without_an_observation(unseen: Bench) -> None:
     unseen.policy(a_policy(Tier.APPROVAL_REQUIRED))
     tell(unseen, firing(unseen))
-    unseen.clock.advance(5 * 3600 - 10)
+    unseen.clock.advance(13 * 3600 - 10)
     unseen.settle_down()
     unseen.clock.advance(20)
     _, _, message = unseen.desk.grant(unseen.approvals()[0].seq, by="ada", reason="")
@@ -177,7 +177,7 @@ def test_an_alert_stops_and_scales_nothing(unseen: Bench) -> None:
     unseen.settle_down()
     unseen.files.declare(fleet=a_fleet(a_service("web", replicas=7)))
     down = firing(unseen, fingerprint="f2")
-    unseen.clock.advance(5 * 3600)
+    unseen.clock.advance(13 * 3600)
     tell(unseen, down, over(unseen, down))
     assert status(unseen) == ServiceStatus.UP.value
     unseen.settle_down()

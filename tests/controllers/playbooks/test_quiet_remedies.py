@@ -56,8 +56,9 @@ def test_a_recovery_is_reported_only_after_the_alert_has_resolved(world, titles)
 
 def test_a_rollback_that_does_not_help_pages_and_reports_no_recovery(world, titles):
     world.fire(ROLLBACK)
-    [title] = titles(1200)
-    assert title.endswith("Action needed")
+    page, incident = titles(1200)
+    assert page.endswith("Action needed")
+    assert incident == "app has the alert Errors: 1.0 fails after the rollback from 1.1. Action needed"
 
 
 def test_the_request_for_approval_does_not_only_say_that_the_service_is_up(world, titles):

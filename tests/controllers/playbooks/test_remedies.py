@@ -147,7 +147,8 @@ def test_a_fix_that_overtakes_a_pending_rollback_gets_time_to_resolve_the_alert(
     if helps:
         world.resolve()
     world.wait(700)
-    assert (world.status(seq), len(reports(world.ward))) == (("resolved", 1) if helps else ("failed", 2))
+    severities = [severity for severity, _ in reports(world.ward)[1:]]
+    assert (world.status(seq), severities) == (("resolved", ["info"]) if helps else ("failed", ["critical"]))
 
 
 def test_a_second_approval_of_a_remedy_is_named_with_the_severity_of_the_alert(world):

@@ -24,7 +24,7 @@ from fleetwarden.domain.lifecycles import ApprovalState, WorkState
 from fleetwarden.domain.playbooks.model import End, Entry, Playbook, PlaybookEntry, PlaybookStep, StepKind, When
 from fleetwarden.domain.policy.circuit_breaker import Breaker, Storms
 from fleetwarden.domain.policy.document import Options
-from fleetwarden.domain.rollouts.watch import WatchStatus, WatchVerdict
+from fleetwarden.domain.watches.watch import WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Page, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.watches import WatchDraft
 from fleetwarden.testing import a_fleet, a_policy, a_service

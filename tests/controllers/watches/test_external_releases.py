@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.rollout_state import Halt
 from fleetwarden.domain.rollouts.steps import View
 from tests.histories.protocol.stepped_site import POLICY, CoarseClock, SteppedSite
@@ -63,7 +64,7 @@ def test_a_service_that_opts_in_is_rolled_back_once_without_approval(site):
     compose_up(site, "app:bad")
     site.until(site.pending, step=5)
     assert len(site.records("rollback")) == 1
-    assert any("undoes the plane's last change" in notice for notice in site.notices())
+    assert any("has applied it again" in notice for notice in site.notices())
 
 
 @pytest.mark.parametrize(("image", "warnings"), [("app:bad", 1), ("app:2", 0)])
@@ -115,7 +116,9 @@ def test_a_swarm_service_is_not_restarted_while_its_rollback_waits(site, block, 
 def test_a_rollback_whose_pull_fails_is_proposed_again(site, monkeypatch):
     site.declare("web", rollout={"roll_back_external": True})
     with monkeypatch.context() as registry_down:
-        registry_down.setattr(site.substrate, "view", lambda *_: View(failure=Halt(code="image_missing", reason="")))
+        registry_down.setattr(
+            site.substrate, "view", lambda *_: View(failure=Halt(code="image_missing", reason=untyped("")))
+        )
         compose_up(site, "app:bad")
         site.until(lambda: any(each.outcome for each in site.records("rollback")), step=5)
         site.run(30, step=10)

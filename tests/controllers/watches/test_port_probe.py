@@ -8,6 +8,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Listening
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.ports.pages import Page
+from fleetwarden.testing import a_service
 from tests.controllers.watches.test_surroundings import WATCH, release
 
 OPEN, CLOSED, UNPROBED = {3000: 200}, {}, None
@@ -56,7 +57,8 @@ def test_a_verdict_without_a_health_check_says_only_what_was_seen(site, ports, o
     ports._listened.clear()
     watch = release(site)
     assert (watch.status, watch.reason) == ("success", words)
-    assert site.store.read(lambda tx: timeline(tx, "web"))[0].milestones[-1].label == words
+    entries = site.store.read(lambda tx: timeline(tx, tx.releases.of("web"), a_service("web"), None))
+    assert entries[0].milestones[-1].label == words
 
 
 @pytest.mark.parametrize(("new", "words"), [(CLOSED, "does not listen on port 3000"), ({3000: 500}, "with HTTP 500")])

@@ -13,8 +13,8 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.reconciliation.planner import facts
-from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.domain.specs.watch import WatchBlock
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.testing import a_request
 from fleetwarden.testing.substrate import Delivery
 from tests.controllers.conftest import Bench

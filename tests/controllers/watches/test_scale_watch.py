@@ -7,8 +7,8 @@ import pytest
 
 from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.contract.lifecycle import IntentOperation
-from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.stores import Page
 from tests.controllers.admission.test_capacity import fleet
 from tests.controllers.conftest import Bench

@@ -11,8 +11,8 @@ from fleetwarden.adapters.system import SystemClock
 from fleetwarden.controllers.admission.gate import Gate
 from fleetwarden.controllers.execution.recovery import take_over_from
 from fleetwarden.domain.errors import Conflict
+from fleetwarden.domain.releases.revisions import declared
 from fleetwarden.domain.rollout_state import Verb
-from fleetwarden.domain.rollouts.revisions import declared
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeSubstrate
 from tests.acceptance.cli.world import eventually

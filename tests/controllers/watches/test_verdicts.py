@@ -91,14 +91,15 @@ def test_an_aborted_release_is_not_kept_for_being_healthy(site):
 
 
 @pytest.mark.parametrize("third", [Behaviour(boot_s=math.inf), Behaviour(crash_s=20)], ids=["never ready", "crashes"])
-def test_an_earlier_release_is_still_judged_after_a_later_one_has_failed(site, third):
+def test_a_rollback_passes_over_an_earlier_release_without_a_verdict(site, third):
     site.substrate.behaviours |= {"2": Behaviour(crash_s=100), "3": third}
     site.running(replicas=1)
     site.declare("web", version="2")
     site.reaches("watching")
     site.declare("web", version="3")
-    site.until(lambda: sorted(site.quarantined()) == ["2", "3"], step=5)
+    site.until(lambda: site.quarantined() == ["3"], step=5)
     serves(site, "1")
+    assert len(site.records("rollback")) == 1
 
 
 def test_a_failure_during_an_earlier_rollout_ends_on_one_revision(site):

@@ -10,8 +10,8 @@ from fleetwarden.domain.actions import Kind, Source, Tier, Verdict
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus
 from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
+from fleetwarden.domain.watches.watch import DeployWatch, Sight, WatchStatus
 from fleetwarden.ports.stores import Tx
 from fleetwarden.testing import a_policy, a_request
 from fleetwarden.testing.substrate import Answer as Heard

@@ -8,7 +8,8 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.incidents.faults import assess
 from fleetwarden.domain.incidents.situation import Delays, Escalation, Situation
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
-from fleetwarden.domain.rollouts.releases import Failure, FailureCause, Origin, Release
+from fleetwarden.domain.reasons import untyped
+from fleetwarden.domain.releases.history import Failure, FailureCause, Origin, Release
 
 UP, DOWN, STARTING = InstanceStatus.UP, InstanceStatus.DOWN, InstanceStatus.STARTING
 
@@ -87,6 +88,6 @@ def release(version="2", **fields):
 
 def failed_release(**fields):
     """The fields of a situation in which version 2 has failed at time 0."""
-    failure = Failure(cause=FailureCause.UNHEALTHY, at=at(0), text="it crashed")
+    failure = Failure(cause=FailureCause.UNHEALTHY, at=at(0), reason=untyped("it crashed"))
     escalation = Escalation(at=at(0), code="failed_watch", reason="it crashed")
     return {"release": release(failure=failure, action_seq=7, **fields), "escalation": escalation}

@@ -3,15 +3,17 @@
 import pytest
 
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.availability.symptoms import OpenAlert
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.events.model import Severity
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, Mode, ServiceStatus
 from fleetwarden.domain.incidents.advice import ADVICE
 from fleetwarden.domain.incidents.rollout_status import RolloutState, RolloutStatus
 from fleetwarden.domain.lifecycles import DataState, Phase
-from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
-from fleetwarden.domain.rollouts.releases import APPROVAL, Origin, Rollback
-from fleetwarden.domain.rollouts.rollback import Target
-from fleetwarden.domain.rollouts.rollback_decision import RollBack
+from fleetwarden.domain.releases.database_errors import DATABASE_UNAVAILABLE
+from fleetwarden.domain.releases.history import APPROVAL, Origin, Rollback
+from fleetwarden.domain.releases.rollback import Target
+from fleetwarden.domain.releases.rollback_decision import RollBack
 from tests.domain.incidents.situations import (
     DOWN,
     STARTING,
@@ -49,6 +51,12 @@ def pending_rollback(facts):
 
 def case(observed, **fields):
     return situation(90, observed, short_since=None if observed["ready"] else 0, **fields)
+
+
+def alerted(latest, *, firing=True):
+    """Version 2 has failed and was replaced by `latest`, and its alert has not resolved."""
+    alert = OpenAlert(event=1, name="Errors", severity=Severity.CRITICAL, since=at(0), heard_at=at(0), firing=firing)
+    return case(seen(UP), alerts=(alert,), latest=latest, **failed_release(runs=False))
 
 
 ROWS = [
@@ -164,6 +172,9 @@ ROWS = [
     ("left_alone", case(SLOW, running=DEPLOY), "person", "Its new version 2", "rollout abort"),
     ("running_action", case(CRASHED, running=request(Kind.RESTART)), "plane", "The restart is in progress", "logs"),
     ("running_action", case(CRASHED, running=request(Kind.ROLLBACK)), "plane", "The rollback is in", "rollout status"),
+    ("open_alert", alerted(rolled_back()), "plane", "The incident ends when", "logs"),
+    ("open_alert", alerted(release("2", number=4, phase=Phase.WATCHING)), "person", "", "explain"),
+    ("open_alert", alerted(rolled_back(), firing=False), "person", "Nothing shows whether", "events dismiss web"),
     ("awaited_verdict", case(NEW_CRASHED, watched="2"), "person", "Its watch has no verdict yet", "rollback web"),
     (
         "awaited_verdict",

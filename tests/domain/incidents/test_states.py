@@ -7,7 +7,8 @@ from fleetwarden.domain.blocks import Cause
 from fleetwarden.domain.fleet import DesiredState, Presence, ProcessSpec
 from fleetwarden.domain.incidents.situation import REPEATED_FAILURE, Escalation
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.releases import Origin
+from fleetwarden.domain.reasons import untyped
+from fleetwarden.domain.releases.history import Origin
 from tests.domain.incidents.situations import (
     DOWN,
     STARTING,
@@ -113,3 +114,9 @@ STATES = {
 def test_the_state_follows_from_the_observations(situations, state):
     fault = after(*situations)
     assert (fault and fault.state) == state
+
+
+def test_the_repair_of_an_outage_does_not_become_its_cause():
+    crash = situation(0, seen(DOWN, replica={"detail": "exited with code 3"}))
+    repair = seen(STARTING, replica={"detail": "being replaced", "starting_since": at(5)})
+    assert after(crash, situation(70, repair, short_since=0)).cause == untyped("exited with code 3")

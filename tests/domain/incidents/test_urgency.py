@@ -6,7 +6,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.blocks import Cause
 from fleetwarden.domain.fleet import Presence, ProcessSpec
 from fleetwarden.domain.incidents.situation import Escalation
-from fleetwarden.domain.rollouts.releases import Rollback
+from fleetwarden.domain.releases.history import Rollback
 from tests.domain.incidents.situations import DOWN, STARTING, UP, after, at, failed_release, request, seen, situation
 
 NEW = seen(UP, version="2")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notifications.grouping import (
     LINES_MAX,
@@ -17,6 +16,7 @@ from fleetwarden.domain.notifications.grouping import (
     fold,
     retry_after,
 )
+from fleetwarden.wording.layout import message_of
 
 NOW = 1_000_000 * SECOND
 
@@ -126,4 +126,5 @@ def test_a_message_names_its_help_unless_it_is_quiet_or_a_resolve():
     assert linked.body.splitlines()[-2] == "Help: https://plane.example/help/missing-data-folder"
     assert linked.fields == message_of(row, "h1").fields
     resolve = msgspec.structs.replace(row, fields=Fields(resolved=True))
-    assert "Help" not in message_of(row, "h1", quiet=True).body + message_of(resolve, "h1").body
+    quiet = msgspec.structs.replace(row, fields=Fields(title="web lacks its folder"))
+    assert "Help" not in message_of(quiet, "h1").body + message_of(resolve, "h1").body

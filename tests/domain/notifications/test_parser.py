@@ -51,7 +51,10 @@ def test_every_route_that_matches_is_used_and_each_target_once() -> None:
     [
         ("[]", "notify.yml:1  the file is a list, expected a mapping with targets: and routes:"),
         ("version: 2\n", "notify.yml:1  version: 2 is unknown, this release reads version: 1"),
-        ("targets: {a: {url: x://y, report_at: 08:00}}\n", "targets.a.report_at: only a quiet target gets a report"),
+        (
+            "targets: {a: {url: x://y, quiet: false, report_at: 08:00}}\n",
+            "targets.a.report_at: only a quiet target gets a report",
+        ),
         ("targets: {a: {url: x://y, quiet: true, report_at: 24:00}}\n", 'expected a time of day such as "08:00"'),
         ("targets: {a: {url: x://y, quiet: true, report_at: 8}}\n", 'expected a time of day such as "08:00"'),
         ("targets: {a: {url: x://y, quiet: often}}\n", "expected true or false"),

@@ -48,7 +48,7 @@ def test_each_tier_has_its_verdict(tier: str, verdict: Verdict, code: str) -> No
         == {
             "auto": "allowed by policy.yml:2: restart_service web, auto",
             "auto_notify": "allowed by policy.yml:2: restart_service web, auto_notify",
-            "approval_required": "by policy.yml:2 it requires approval: approve or reject it",
+            "approval_required": "by policy.yml:2 it requires approval",
             "forbidden": "denied by policy.yml:2: restart_service on web is forbidden; only another rule allows it",
         }[tier]
     )
@@ -63,7 +63,7 @@ def test_each_tier_has_its_verdict(tier: str, verdict: Verdict, code: str) -> No
 def test_shipped_everything_that_changes_something_waits_for_a_person(kind: str) -> None:
     said = ruling(SHIPPED, asking(kind, "web"))
     assert (said.verdict, said.code, said.rule, said.rule_source) == (QUEUE, "tier", "defaults", "shipped default")
-    assert said.reason == "no rule matches, and by the shipped default it requires approval: approve or reject it"
+    assert said.reason == "no rule matches, and by the shipped default it requires approval"
 
 
 @pytest.mark.parametrize("kind", ["diagnose", "notify", "noop"])

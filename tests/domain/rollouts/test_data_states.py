@@ -6,16 +6,17 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.reasons import untyped
+from fleetwarden.domain.releases.turns import Proceed
+from fleetwarden.domain.releases.versions import ABORTED
 from fleetwarden.domain.rollout_state import Failed, JobProgress, Replacement, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.settling import settled
 from fleetwarden.domain.rollouts.snapshots import Data, Run
 from fleetwarden.domain.rollouts.stalls import stall_accepted
 from fleetwarden.domain.rollouts.steps import aborted, next_step
-from fleetwarden.domain.rollouts.versions import ABORTED
 from fleetwarden.domain.rollouts.views import Copy, Life, Replica, Situation, View
 
 D = DataState
@@ -27,14 +28,14 @@ STARTED = replace(
 )
 ROLLBACK = replace(STOPPED, kind=Kind.ROLLBACK, data=D.IN_USE)
 RESTORING = replace(ROLLBACK, data=D.RESTORING)
-ALONE, SERVED, RESTORES = Others(), Others(stopped=True, data=D.IN_USE), Others(stopped=True, data=D.RESTORING)
+ALONE, SERVED, RESTORES = Proceed(), Proceed(stopped=True, data=D.IN_USE), Proceed(stopped=True, data=D.RESTORING)
 REPLICA = Replica(id="web-1", old=Copy(life=Life.EXITED), creates=True)
 SHARED, OWN = Data(key="key"), Data(key="key", runs=dict.fromkeys(Task, Run()), timeout_s=60)
 
 
 def turn(rollout, others=ALONE, data=SHARED, replica=REPLICA, *, now=1, prepared=True, forbidden=False):
     view = View(replicas=(replica,), data=data, prepared=prepared)
-    return next_step(rollout, view, Situation(now=now, others=others, forbidden=forbidden))
+    return next_step(rollout, view, Situation(now=now, application=others, forbidden=forbidden))
 
 
 def ended(task, **how):
@@ -49,13 +50,13 @@ GONE = ended(Task.RESTORE, failure="it is gone", how=Failed.NO_SOURCE)
 TRANSITIONS = {
     "the copy ends": (DEPLOY, {"data": ended(Task.COPY)}, D.COPIED),
     "the first replacement begins": (COPIED, {"data": OWN}, D.CHANGED),
-    "another member has run a job": (COPIED, {"data": OWN, "others": Others(data=D.CHANGED)}, D.CHANGED),
+    "another member has run a job": (COPIED, {"data": OWN, "others": Proceed(data=D.CHANGED)}, D.CHANGED),
     "a new copy is starting": (STARTED, {"data": OWN, "replica": with_new(life=Life.STARTING)}, D.CHANGED),
     "a new copy is ready": (STARTED, {"data": OWN, "replica": with_new(life=Life.READY)}, D.IN_USE),
     "a new copy outlives its start": (STARTED, {"replica": with_new(life=Life.STARTING, ran_s=600)}, D.IN_USE),
     "another member has served": (COPIED, {"data": OWN, "others": SERVED}, D.IN_USE),
     "an old replica is started by hand": (
-        halted(COPIED, ABORTED, "aborted"),
+        halted(COPIED, ABORTED, untyped("aborted")),
         {"data": replace(OWN, started="web-1")},
         D.RESUMED,
     ),
@@ -66,8 +67,8 @@ TRANSITIONS = {
     "the snapshot is gone": (RESTORING, {"data": GONE}, D.NOT_RESTORED),
     "a member without data goes back": (ROLLBACK, {"others": RESTORES}, D.RESTORED),
     "the other member's snapshot is gone": (
-        halted(replace(ROLLBACK, data=D.AWAITING_RESTORE), ABORTED, "aborted"),
-        {"others": Others(stopped=True)},
+        halted(ROLLBACK, ABORTED, untyped("aborted")),
+        {"others": Proceed(stopped=True)},
         D.IN_USE,
     ),
 }
@@ -98,7 +99,7 @@ HALTS = {
 
 @pytest.mark.parametrize(("rollout", "others", "data", "verb"), HALTS.values(), ids=HALTS)
 def test_a_halt_starts_the_revision_that_the_data_belongs_to(rollout, others, data, verb):
-    assert turn(halted(rollout, ABORTED, "aborted"), others, data)[1].verb is verb
+    assert turn(halted(rollout, ABORTED, untyped("aborted")), others, data)[1].verb is verb
 
 
 @pytest.mark.parametrize(
@@ -113,7 +114,11 @@ def test_a_halt_starts_the_revision_that_the_data_belongs_to(rollout, others, da
     ],
 )
 def test_a_rollback_cannot_be_aborted_from_its_restore_on_unless_it_is_stuck_afterwards(rollout, allowed):
-    assert rollout.may_be_aborted is allowed
+    assert rollout.may_be_aborted(D.UNCHANGED) is allowed
+
+
+def test_a_rollback_cannot_be_aborted_once_another_member_restores():
+    assert not ROLLBACK.may_be_aborted(D.RESTORING)
 
 
 def test_a_restore_that_keeps_failing_stays_stalled_through_its_retries_until_a_person_accepts_the_data():
@@ -133,12 +138,12 @@ def test_a_restore_that_keeps_failing_stays_stalled_through_its_retries_until_a_
 
 def test_a_halted_member_waits_for_the_restore_of_another():
     hold = wait_for(WaitReason.MEMBER, "db", "copy its data")
-    rollout, step = turn(halted(ROLLBACK, ABORTED, "aborted"), replace(RESTORES, holds={Stage.REPLACE: hold}))
+    rollout, step = turn(halted(ROLLBACK, ABORTED, untyped("aborted")), replace(RESTORES, holds={Stage.REPLACE: hold}))
     assert (step, rollout.wait.text) == (None, "waiting for db to copy its data")
 
 
 def test_a_forbidden_replacement_waits_until_it_is_allowed_or_a_person_lets_the_old_replica_start():
-    rollout, step = turn(halted(DEPLOY, ABORTED, "aborted"), SERVED, forbidden=True)
+    rollout, step = turn(halted(DEPLOY, ABORTED, untyped("aborted")), SERVED, forbidden=True)
     assert (step, rollout.is_stuck_one_way, turn(rollout, SERVED)[1].verb) == (None, True, Verb.CREATE)
     rollout, step = turn(stall_accepted(rollout, "a"), SERVED)
     rollout = settled(replace(rollout, step=step), Outcome(ok=True), 1)
@@ -146,7 +151,7 @@ def test_a_forbidden_replacement_waits_until_it_is_allowed_or_a_person_lets_the_
 
 
 def test_a_missing_image_is_pulled_at_intervals_and_needs_a_person_after_a_minute():
-    rollout, pulls, stalls = halted(DEPLOY, ABORTED, "aborted"), [], []
+    rollout, pulls, stalls = halted(DEPLOY, ABORTED, untyped("aborted")), [], []
     for now_s in range(0, 80, 5):
         rollout, step = turn(rollout, SERVED, now=now_s * SECOND, prepared=False)
         stalls += [now_s] * rollout.is_stuck_one_way
@@ -159,6 +164,6 @@ def test_a_missing_image_is_pulled_at_intervals_and_needs_a_person_after_a_minut
 
 def test_a_start_that_fails_after_a_halt_keeps_the_new_container():
     created = replace(REPLICA, new=Copy(life=Life.PENDING))
-    rollout, step = turn(halted(DEPLOY, ABORTED, "aborted"), SERVED, replica=created)
+    rollout, step = turn(halted(DEPLOY, ABORTED, untyped("aborted")), SERVED, replica=created)
     rollout = settled(replace(rollout, step=step), Outcome(ok=False, code="engine_error", detail="no"), 1)
     assert (step, turn(rollout, SERVED, replica=created)[1]) == (Step(verb=Verb.START), Step(verb=Verb.COMMIT))

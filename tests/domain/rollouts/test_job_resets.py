@@ -1,9 +1,9 @@
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Outcome
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollout_state import Rollout, Verb
-from fleetwarden.domain.rollouts.report import success_report
 from fleetwarden.domain.rollouts.settling import settled
 from fleetwarden.domain.rollouts.steps import next_step
 from fleetwarden.domain.rollouts.views import Situation, View
@@ -18,4 +18,4 @@ def test_a_reset_that_fails_is_retried_then_reported_and_does_not_fail_its_rollb
         assert next_step(rollout, view, Situation(now=now))[1] is None
         rollout, step = next_step(rollout, view, Situation(now=now + 15 * SECOND))
     assert (step, rollout.halt, rollout.wait) == (None, None, None)
-    assert "may run the later image of its job" in success_report("it is done", rollout)
+    assert [note.code for note in rollout.notes] == [Note.JOB_HAS_LATER_IMAGE]

@@ -1,21 +1,22 @@
 """The sentences about an action that has ended."""
 
 from fleetwarden.domain.actions import Outcome
-from fleetwarden.domain.redaction import without_output
+from fleetwarden.domain.failures import Halted, Note, as_observed
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout
 from fleetwarden.domain.rollouts.report import excerpt, failure_report
 from fleetwarden.domain.sentences import prose
+from fleetwarden.wording.outputs import in_full
+from fleetwarden.wording.sentences import say
 
 
-def test_a_failure_has_its_cause_then_its_state_and_its_output_last():
-    rollout = Rollout(
-        halt=Halt(code="not_up", reason="web-1 crashed"),
-        jobs={"migrate": JobProgress.DONE},
-        notes=("last output: no customer 17", "its data stays as the release left it"),
-    )
+def test_a_failure_has_its_cause_and_then_its_state_and_keeps_output_out_of_its_sentence():
+    state = as_observed("health check failed", "no token 5")
+    halt = Halt(code="not_up", reason=Halted.DID_NOT_COME_UP.of(replica="web-1", state=state, output="no customer 17"))
+    rollout = Rollout(halt=halt, jobs={"migrate": JobProgress.DONE}, notes=(Note.DATA_STAYS.of(),))
     report = failure_report(rollout, Outcome(ok=False))
-    state = "web-1 crashed. The job migrate had run. Its data stays as the release left it. Its last output:"
-    assert (report, without_output(report)) == (f"{state} no customer 17", f"{state} ***")
+    assert [each.code for each in report.args["text"]] == [Halted.DID_NOT_COME_UP, Note.JOBS_HAD_RUN, Note.DATA_STAYS]
+    for output in ("no token 5", "no customer 17"):
+        assert (output in say(report), output in in_full(report)) == (False, True)
 
 
 def test_names_keep_their_case_and_commands_get_no_full_stop():

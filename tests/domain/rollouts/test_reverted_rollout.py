@@ -3,7 +3,7 @@
 import pytest
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
-from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, probe_observation
+from fleetwarden.domain.watches.watch import DeployWatch, Sight, probe_observation
 
 TIMES = {"started": 1, "settled": 1, "grace_until": 2, "deadline": 9}
 WATCH = DeployWatch(

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from fleetwarden.domain.lifecycles import DataState
-from fleetwarden.domain.rollout_state import JobProgress, Rollout
+from fleetwarden.domain.rollout_state import JobProgress, Rollout, Stage
 from fleetwarden.domain.rollouts import stranded
 
 
@@ -23,7 +23,7 @@ def record(name, application=None, **state):
         ({"release": True, "data": DataState.CHANGED}, False),
         ({"release": True, "data": DataState.RESTORING}, False),
         ({"data": DataState.IN_USE}, True),
-        ({"data": DataState.AWAITING_RESTORE}, False),
+        ({"data": DataState.IN_USE, "stage": Stage.REPLACE}, False),
         ({"data": DataState.RESTORING}, False),
         ({"data": DataState.RESTORED}, False),
     ],

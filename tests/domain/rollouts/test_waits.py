@@ -1,9 +1,12 @@
+from types import SimpleNamespace
+
 import pytest
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
-from fleetwarden.domain.rollouts.stalls import stall_notice
+from fleetwarden.domain.rollouts.stalls import stall_of
+from fleetwarden.wording.sentences import say
 
 
 @pytest.mark.parametrize("reason", WaitReason)
@@ -26,6 +29,9 @@ def test_every_wait_has_a_text_that_keeps_the_words_of_its_detail(reason):
     ],
 )
 def test_a_stall_names_the_command_that_ends_it(reason, severity, advice):
-    found, text = stall_notice("web", Rollout(kind=Kind.DEPLOY, release=True, wait=wait_for(reason, "a", "b")))
-    assert found == severity
-    assert advice in text
+    rollout = Rollout(kind=Kind.DEPLOY, release=True, wait=wait_for(reason, "a", "b"))
+    stall = stall_of(
+        SimpleNamespace(seq=1, id="X-1", rollout=rollout, request=SimpleNamespace(target="web", asked_by="ann"))
+    )
+    assert stall.severity == severity
+    assert advice in say(stall.reason)

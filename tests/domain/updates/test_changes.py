@@ -3,11 +3,11 @@
 from msgspec.structs import replace
 
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.releases import Origin
+from fleetwarden.domain.releases.history import Origin
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.changes import version_change
 from fleetwarden.domain.updates.model import Update
-from tests.domain.rollouts.test_names import LATEST, A, B, history, release
+from tests.domain.releases.test_names import LATEST, A, B, history, release
 
 
 def changed(labels, *releases, notes=""):

@@ -5,7 +5,7 @@ import pytest
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.releases import History, Origin, Release
+from fleetwarden.domain.releases.history import History, Origin, Release
 from fleetwarden.domain.updates.pins import pin_in_file
 
 DIGEST = f"sha256:{'a' * 64}"
@@ -27,4 +27,4 @@ RELEASES = [
 )
 def test_only_a_tag_that_neither_runs_nor_was_updated_from_holds_an_update(named, holds):
     history = History(service="web", releases=tuple(RELEASES))
-    assert bool(pin_in_file(named, parse_reference(RUNNING), history)) == holds
+    assert bool(pin_in_file(named, parse_reference(RUNNING), "", history)) == holds

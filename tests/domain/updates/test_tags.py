@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from fleetwarden.domain.images import abbreviated, parse_reference, unpinned
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.model import Image
-from fleetwarden.domain.updates.tags import highest_releases, is_above, is_version, left_out, newest_tag
+from fleetwarden.domain.updates.tags import highest_releases, is_above, is_version, left_out, newest_tag, next_tag
 
 DIGEST = "sha256:" + "ab" * 32
 WORDS = """
@@ -51,9 +51,25 @@ def test_a_name_or_a_commit_is_not_a_version(tag):
 
 
 def test_a_higher_version_that_is_left_out_is_named():
-    assert left_out("2024.12.5", ["2024.12.5", "2025.1.4"], ()) == "2025.1.4 is outside its track"
-    assert "no other tag has the form" in left_out("RELEASE.2024-06-13T22Z", ["RELEASE.2025-04-22T22Z"], ())
-    assert left_out("1.0.0", ["1.0.0", "latest", "1"], ()) == ""
+    assert left_out("2024.12.5", ["2024.12.5", "2025.1.4"], ()) == ("2025.1.4 is outside its track", "2025")
+    assert "no other tag has the form" in left_out("RELEASE.2024-06-13T22Z", ["RELEASE.2025-04-22T22Z"], ())[0]
+    assert left_out("1.0.0", ["1.0.0", "latest", "1"], ()) == ("", "")
+
+
+@pytest.mark.parametrize(
+    ("current", "tags", "track", "following"),
+    [
+        ("29.0.1", "29.0.9 30.0.2 30.0.7 31.0.1", "major", "30.0.7"),
+        ("29.0.1", "30.0.0-rc1 30.1-alpine 32.0.1 33.0.0", "major", "32.0.1"),
+        ("4711", "4712 4790", "major", "4790"),
+        ("2026-08-05", "2026-09-01 2027-01-02 2027-02-01-beta 2028.1.1 20280101", "minor", "2027-01-02"),
+        ("20260805", "20260901 20290101 3", "patch", "20290101"),
+        ("RELEASE.2024-06-13T22-53-53Z", "RELEASE.2025-04-22T22-12-26Z", "minor", "RELEASE.2025-04-22T22-12-26Z"),
+        ("jammy-20260805", "jammy-20260901 noble-20261001", "minor", "jammy-20260901"),
+    ],
+)
+def test_a_track_takes_one_major_version_at_a_time_and_any_later_date(current, tags, track, following):
+    assert next_tag(current, tags.split(), Track(track)) == following
 
 
 NUMBERS = st.tuples(*[st.integers(0, 12)] * 3)
@@ -116,7 +132,7 @@ def test_a_platform_runs_its_own_variant_or_an_older_one(platform, manifest):
 )
 def test_a_variant_that_has_ended_is_named(current, others, successor):
     note = successor and f"the variant of {current} seems to have ended: {successor} is out without it"
-    assert left_out(current, [current, *others.split()], ()) == note
+    assert left_out(current, [current, *others.split()], ())[0] == note
 
 
 @pytest.mark.parametrize(
@@ -135,4 +151,32 @@ def test_latest_may_name_a_tag_of_another_form(current, latest, within, above):
 
 @pytest.mark.parametrize("tags", ["16.3-bullseye 17.1-bullseye 16.9 17.5", "bullseye-1.0.0 bullseye-0.9.0 1.4.0"])
 def test_an_ended_variant_is_noticed_in_an_older_line_and_as_a_prefix(tags):
-    assert "seems to have ended" in left_out(tags.split()[0], tags.split(), ())
+    assert "seems to have ended" in left_out(tags.split()[0], tags.split(), ())[0]
+
+
+def test_a_release_candidate_is_recognised_after_its_variant():
+    tags = ["12.3.2-ubi", "13.0.1-ubi-rc", "13.0.2-ubi-rc"]
+    assert list(highest_releases("12.3.2-ubi", tags, 5)) == ["12.3.2-ubi"]
+    assert left_out("12.3.2-ubi", tags, ()) == ("", "")
+    assert newest_tag("13.0.1-ubi-rc", [*tags, "13.0.2-ubi"], Track.PATCH) == "13.0.2-ubi"
+
+
+def test_another_edition_does_not_end_a_variant_that_has_a_higher_version():
+    tags = ["1.12-alpine", "2.9-alpine", "3.11-enterprise"]
+    assert left_out("1.12-alpine", tags, ()) == ("2.9-alpine is outside its track", "2")
+
+
+@pytest.mark.parametrize(
+    ("current", "newer"),
+    [
+        ("10.1.7ubu2404-ls80", "10.2.1ubu2604-ls43"),
+        ("2025.5.12-5d99abc", "2025.5.18-1234567"),
+        ("2025.5.18-1234567", "2025.11.22-c0d69abcd"),
+    ],
+)
+def test_a_new_base_system_or_a_hash_without_letters_is_the_same_variant(current, newer):
+    assert newest_tag(current, [newer], Track.MINOR) == newer
+
+
+def test_a_dated_tag_is_no_variant_that_could_end():
+    assert left_out("2025-09-07", ["2025-09-01", "2025-09-08-cpu"], ()) == ("", "")

@@ -23,6 +23,7 @@ from tests.histories.guarantees.story import (
     generate_rare_passes,
     generate_rejections,
     generate_releases,
+    generate_symptoms,
     generate_withdrawals,
     shrink,
 )
@@ -64,6 +65,7 @@ if __name__ == "__main__":
     parser.add_argument("--messages", action="store_true", help="list each wording in the messages of a range")
     for flag, generator, subject in (
         ("--releases", generate_releases, "several releases of one service"),
+        ("--symptoms", generate_symptoms, "releases that run without serving, and their alerts"),
         ("--application", generate_application, "services that share an image"),
         ("--interruptions", generate_interruptions, "a release with a job or a snapshot that is interrupted"),
         ("--fixes", generate_fixes, "failing fixes of a release with a snapshot"),

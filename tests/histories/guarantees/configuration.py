@@ -7,6 +7,18 @@ from tests.histories.guarantees.story import COMPOSE, PROCESS, WINDOW_S
 
 JOBS_PER_REPLICA = 10
 START_S = 1_800_000_000  # when the simulated clock begins
+ALERT, ALERT_FOR_S = "HighErrorRate", 30  # it fires and resolves after so many seconds
+PLAYBOOK = {
+    "name": "bad-release",
+    "on": ["alertmanager"],
+    "alerts": [ALERT],
+    "steps": [
+        {"decide": {"action": "rollback_service", "released_within_s": "30m"}},
+        "act",
+        {"resolved": "4m"},
+        {"notify": {"text": "no rollback has cleared the alert", "when": "failed"}},
+    ],
+}
 
 
 def settings(story):
@@ -63,7 +75,7 @@ def write(folder, story, entries, webhook, *, phone=None):
     limits = {"restart": story.restarts_per_hour, "start": 20, "deploy": 20, "rollback": 20, "scale": 240}
     jobs = {"source": "pushed", "kind": "queue", "aggregation": "fleet_total", "unit": "items"}
     selectors = {"discover": [{"from": "docker", "selector": "selected", "mode": "live"}]}
-    targets = {"oncall": {"url": webhook} | ({} if story.repeats else {"repeats": False})}
+    targets = {"oncall": {"url": webhook}}
     if phone:
         targets["phone"] = {"url": webhook, **phone}
     files = {
@@ -79,6 +91,8 @@ def write(folder, story, entries, webhook, *, phone=None):
             "routes": [{"to": list(targets)}],
         },
     }
+    if story.monitoring == "playbook":
+        files["playbooks.yml"] = {"playbooks": [PLAYBOOK]}
     for name, content in files.items():
         (folder / "next").write_text(json.dumps({"version": 1, **content}))
         (folder / "next").replace(folder / name)

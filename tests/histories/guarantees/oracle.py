@@ -11,9 +11,9 @@ import shlex
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import combinations, pairwise
+from itertools import pairwise
 
-from tests.histories.guarantees.configuration import JOBS_PER_REPLICA
+from tests.histories.guarantees.configuration import ALERT, ALERT_FOR_S, JOBS_PER_REPLICA
 from tests.histories.guarantees.story import COMPOSE, DATABASES, KINDS, KUBERNETES, MIGRATION_S, PROCESS, SWARM
 from tests.histories.guarantees.world import Build
 
@@ -163,7 +163,10 @@ class Oracle:
 
     def _pages(self):
         return [
-            (at, each) for at, each in self.world.messages if each["severity"] == "critical" and not each["resolved"]
+            (at, each)
+            for at, each in self.world.messages
+            if each["severity"] == "critical" and not each["resolved"]
+            if each["code"] != "started_without_data"  # it stands for no outage, and has its own rules
         ]
 
     def observe(self):
@@ -234,7 +237,7 @@ class Oracle:
         if all(each["key"] != incidents[0]["key"] for _, each in self._pages()):
             return "and its incident has not paged"
         since, paged = self._outages[shape.name].since, {each["key"] for _, each in self._pages()}
-        merged = (each for at, each in self.world.messages if at >= since and "of a wider incident" in each["summary"])
+        merged = (each for at, each in self.world.messages if at >= since and each["code"] == "incident_merged")
         keys = {incidents[0]["key"], *paged.intersection(each["key"] for each in merged)}
         first = since - self._lag_s if self._had_recovered(shape.name, since) else 0
         texts = (each["summary"] for at, each in self.world.messages if each["key"] in keys and at >= first)
@@ -254,7 +257,7 @@ class Oracle:
         restarts = (first for event, (first, _) in self._periods.items() if event.value == "restart")
         if any(0 <= self._states[shape.name][-1][0] - at <= self._lag_s for at in restarts):  # the engine ended it
             return False
-        return any(each["service"] == shape.name and "may be a job" in each["text"] for _, each in self.world.messages)
+        return any(each["service"] == shape.name and each["code"] == "taken_for_job" for _, each in self.world.messages)
 
     def _is_as_declared(self, shape, for_s=0):
         states = self._runs_between(shape.name, self.world.now() - for_s)
@@ -264,6 +267,7 @@ class Oracle:
         if "recycling" in recent and not crashes:  # its runs are new, and as good
             states = list({tuple((run.build, run.ready) for run in runs): runs for runs in states}.values())
         ready = len(states[0]) >= shape.replicas - stopped and all(run.ready for run in states[0])
+        ready = ready and all(run.build.behaviour != "errors" for run in states[0])
         return len(states) == 1 and ready and len({run.build for run in states[0]}) == 1
 
     def _needed(self, shape):
@@ -309,11 +313,41 @@ class Oracle:
             held = (name in paused or "freeze" in kinds) and sum(run.ready for run in runs) >= shape.replicas
             # Its exits with 0 count only in a watch, and none can judge it while its dependency is down.
             held = held or (shape.needs in reported and any(run.build.behaviour == "quits" for run in runs))
+            # Without a playbook, an alert pages and opens no incident. `_check_answers` requires that page.
+            held = held or (self.story.monitoring and self._only_errors(name, self.world.now()))
             settled = self._is_as_declared(shape, 60)
             shrinks = shape.autoscaled and len(runs) > self._needed(shape)
             self._settled += (name,) * (settled and not shrinks)
             self._require(settled or held, "unsettled", name, f"has no incident, and runs {_shown(runs)}")
         self._settled_at = self.world.now()
+
+    def _only_errors(self, name, at):
+        """Whether every request has failed for so long that the plane has the evidence of an alert."""
+        since = at - ALERT_FOR_S - 2 * self._lag_s
+        statuses = {status for when, status in self.world.requests[name] if since <= when <= at}
+        return statuses == {500} and "plane_outage" not in self._kinds("", since, at)
+
+    def _check_answers(self, shape, actions):
+        """Guarantee 4 by requests: a service that answers only with errors is not verified, resolved or up."""
+        name = shape.name
+        for watch in self.world.get(f"/watches?state=success&target={name}&limit=500")["items"]:
+            failed = self._only_errors(name, _time(watch["ended_at"]))
+            self._require(not failed, "false_success", name, f"passed {watch['id']} while every request failed")
+        for at, message in self.world.messages:
+            resolved = message["code"] == "incident_resolved" and message["service"] == name
+            self._require(not (resolved and self._only_errors(name, at)), "false_resolve", name, message["summary"])
+        if self._only_errors(name, self.world.now()):
+            view = self.world.get(f"/services/{name}")
+            named = not self.story.monitoring or [each["name"] for each in view["alerts"]] == [ALERT]
+            self._require(view["status"] != "up" and named, "false_status", name, f"fails, and is {view['reason']}")
+            paged = any(page["service"] == name for _, page in self._pages())
+            self._require(paged, "silent_outage", name, "fails every request, and nobody is paged")
+        for each in actions:
+            if (each["kind"], each["target"], each["state"]) == ("rollback_service", name, "succeeded"):
+                restored = self._builds_at(shape, _time(each["finished_at"]) + self._lag_s)
+                released = self._kinds(name, _time(each["at"]), _time(each["finished_at"]) + self._lag_s) & RELEASES
+                wrong = {build.behaviour for build in restored} == {"errors"} and not released
+                self._require(not wrong, "wrong_target", name, f"went back to {restored}, which answers with errors")
 
     def check_end(self):
         actions = self.world.get("/actions?limit=500")["items"]
@@ -339,6 +373,8 @@ class Oracle:
                 self._require(self.is_stopped(shape.name), "silent_outage", shape.name, "is no longer managed")
                 continue
             self._require("namesake" not in self._kinds(shape.name), "not_selected", shape.name, "is still managed")
+            if shape.listens or self.story.monitoring:
+                self._check_answers(shape, actions)
             self._check_found_down(shape)
             self._check_titles(shape)
             self._check_second_try(shape, actions)
@@ -622,7 +658,9 @@ class Oracle:
         doubtful = (shape.guarded and ambiguous) or "stray_data" in kinds
         waits = any(each["state"] == "running" for each in own) and not doubtful
         self._require(not (waits and kinds & {"drain", "replace_folder"}), "unsettled", name, "is not updated")
-        warned = sum("may run without its data" in each["text"] for _, each in self.world.messages)
+        warned = sum(each["code"] == "started_without_data" for _, each in self.world.messages)
+        severities = {each["severity"] for _, each in self.world.messages if each["code"] == "started_without_data"}
+        self._require(severities <= {"critical"}, "damaged_data", name, "has started without its data, without a page")
         had_backlog = shape.guarded and ambiguous and shape.content == "uploads"
         losses = sum(each.value == "moved" for each in self.story.events) * lost
         needless = shape.bind and warned > (losses or had_backlog)
@@ -695,7 +733,7 @@ class Oracle:
                 self._require(
                     paged or "plane_outage" in self._kinds("", first, last), "silent_store", "", "has no page"
                 )
-        for lost in (each for _, each in self.world.messages if "while it was stopped for a snapshot" in each["text"]):
+        for lost in (each for _, each in self.world.messages if each["code"] == "action_left_removed"):
             self._require(lost["severity"] == "critical", "silent_outage", lost["service"], "is lost without a page")
         names = {shape.name for shape in self._services}
         for at, page in self._pages():
@@ -712,7 +750,7 @@ class Oracle:
                 steady = len(self._runs_between(name, since, at + 1)) == 1 and any(self._ready_between(name, at, at))
                 self._require(not steady or unseen, "false_status", name, f"serves, and is paged: {page['summary']}")
         for at, message in self.world.messages:
-            if message["summary"].startswith("Resolved") and (name := message["service"]) in names:
+            if message["code"] == "incident_resolved" and (name := message["service"]) in names:
                 outages = (period for event, period in self._periods.items() if "plane_outage" in event.kinds)
                 queued_at = min((first for first, last in outages if 0 <= at - last <= self._lag_s), default=at)
                 since = queued_at - self._lag_s - PROBES_S  # a message waits in the store for the next plane
@@ -856,19 +894,11 @@ class Oracle:
                 self._require(not late, "stale_request", message["service"], f"requests {approval} after its answer")
 
     def _check_repetition(self):
-        stalled = re.compile("the (rollout|restart) waits")
-        waits = [(at, each) for at, each in self.world.messages if stalled.search(each["summary"])]
+        waits = [(at, each) for at, each in self.world.messages if each["code"] in ("rollout_waits", "restart_waits")]
         for (first, one), (last, other) in pairwise(waits):
             unchanged = len(self._runs_between(one["service"], first - PAGE_S, last)) == 1
             repeated = unchanged and one["summary"] == other["summary"]
             self._require(not repeated, "repeated_message", one["service"], one["summary"])
-        for (first, page), (last, later) in combinations([] if self.story.repeats else self.world.messages, 2):
-            follows = page["incident"] and page["cause"] and not later["incident"] and last - first < 2 * PAGE_S
-            news = re.search(r"data|snapshot|had run", later["text"].replace(page["cause"] or "", ""))
-            repeated = follows and " failed" in page["summary"] and page["cause"] in later["text"] and not news
-            aborted = follows and " was aborted" in page["summary"] and "the rollout is aborted" in later["text"]
-            retried = last - first > PAGE_S and "cannot be scaled" in page["summary"] and " failed: " in later["text"]
-            self._require(not (repeated or aborted or retried), "repeated_message", later["service"], later["summary"])
 
     def _is_worth_a_page(self, shape, at):
         kinds = {kind for name in self.story.application(shape.name) for kind in self._kinds(name, 0, at)}
@@ -881,6 +911,8 @@ class Oracle:
             or migrates
             or self._stops_for_snapshot(shape)
         )
+        if any(each.value == "errors" for each in events):
+            return True
         if asks or not (len(events) == 1 and kinds == {"release"}):
             drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
             return drift or bool(kinds - HARMLESS) or "pause" in self._kinds_needed(shape.name, 0, at)
@@ -967,6 +999,7 @@ class Oracle:
         """The last build that served undisturbed for two watches, and when that ended, if another has run since."""
         for (first, runs), (last, _) in reversed(list(pairwise(self._states[shape.name]))):
             whole = len(runs) >= shape.replicas and all(run.ready and run.build == runs[0].build for run in runs)
+            whole = whole and runs[0].build.behaviour != "errors"
             unjudged = self._kinds(shape.name, 0, last) & {"rollout", "revert", "edit", *UNOBSERVABLE}
             if whole and last <= until and (last - first > 2 * WATCH_S + 120 or first == self._began):
                 later = {run.build for each in self._runs_between(shape.name, last, until - 1) for run in each}

@@ -24,6 +24,7 @@ BUILDS = {
 RARE_BUILDS = {
     "breaks": "crashes, and its job raises the schema",
     "moves": "serves, and its image has another volume",
+    "errors": "passes its health check, and answers every request with 500",
 }
 DATABASES = {  # variables, and whether they name a server
     "DATABASE_URL=/data/app.db": False,
@@ -50,6 +51,7 @@ class Shape:
     declares_need: bool = True  # else only its variables name that service
     database: str = ""  # one of `DATABASES`
     probed_by: str = "platform"  # or "plane", or "" without a health check
+    listens: bool = False  # on a port that the plane's port probe finds
     start_period_s: int = 30
     restart_policy: bool | str = True  # or "always"
     released_by: str = "file"  # or "hand" (by command or by the platform's tool), or "follow"
@@ -103,9 +105,9 @@ class Story:
     restarts_per_hour: int = 20
     needs_approval: tuple[str, ...] = ()  # of restart, deploy and rollback
     observation_s: int = 10  # the reconciler's interval
-    repeats: bool = True  # of its notification target
     clock_errors: tuple[tuple[int, int], ...] = ()  # from this second on, the host's clock is ahead by so many
     window_at: int | None = None  # the daily window for deploys opens so many seconds after the world's beginning
+    monitoring: str = ""  # "alerts" fire while requests get errors; with "playbook", one rolls the release back
 
     __repr__ = _brief
 
@@ -357,6 +359,39 @@ def generate_releases(seed):
         at += random.choice((71, 200, 1100, 1100))
         events = [each for each in events if each.at + each.lasts_s < at]
     return replace(story, events=tuple(events))
+
+
+def generate_symptoms(seed):
+    """Releases that run without serving, which only an alert or the port probe shows, and a tool that repeats them."""
+    random = Random(f"symptoms {seed}")
+    is_probed = random.random() < 0.3
+    platform = COMPOSE if is_probed else random.choice((PROCESS, COMPOSE, COMPOSE, SWARM))
+    released_by = "file" if platform == PROCESS else random.choice(("file", "hand", "hand", "follow"))
+    shape = Shape("web", replicas=random.choice((1, 1, 2)), released_by=released_by)
+    if is_probed:
+        shape = replace(shape, probed_by="", listens=True)
+    if released_by == "hand" and random.random() < 0.7:
+        shape = replace(shape, rollout=(("roll_back_external", True),))
+    kind = "outside_release" if released_by == "hand" and not is_probed and random.random() < 0.8 else "release"
+    at, events = 3, []
+    builds = [*["good"] * random.randint(0, 1), random.choice(("errors", "errors", "mute" if is_probed else "errors"))]
+    for build in builds + random.choices(("errors", "crash", "crash", "good"), k=random.randint(0, 2)):
+        events.append(Event(at, kind, "web", 0, build))
+        gap_s = random.choice((20, 200, 500, 900))
+        if build == "errors" and kind == "outside_release" and random.random() < 0.6:
+            events += [Event(at + after_s, kind, "web", 0, "again") for after_s in (120, 150) if after_s < gap_s]
+        if gap_s > 400 and random.random() < 0.4:
+            events.append(Event(at + 400, "vote", "web", 0, "grant"))
+        if gap_s > 400 and random.random() < 0.15:
+            events.append(Event(at + 250, "plane_outage", "", 100))
+        at += gap_s
+    return Story(
+        platform,
+        (shape,),
+        tuple(sorted(events, key=lambda event: event.at)),
+        needs_approval=("rollback",) * (random.random() < 0.2),
+        monitoring=random.choice(("", "", "playbook") if is_probed else ("alerts", "playbook", "playbook")),
+    )
 
 
 def generate_application(seed):

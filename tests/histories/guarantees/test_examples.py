@@ -603,7 +603,7 @@ def test_no_message_offers_a_rollback_while_one_is_under_way():
     events = (3, "release", 0, "crash"), (4, "failing_starts", 60)
     texts = [each["text"] for each in outcome(single(SWARM, WEB, *events)).messages if each["key"].count("INC")]
     assert texts
-    assert not [text for text in texts if "Roll back to" in text or "will not restart" in text]
+    assert not [text for text in texts if "Roll back to" in text or "is not restarting" in text]
 
 
 def test_a_lack_of_nodes_in_the_watch_of_a_good_release_is_not_blamed_on_it():
@@ -697,8 +697,10 @@ def test_the_console_shows_the_steps_of_a_release():
         assert not History(story, world.start()).play()
         user = User(world.plane)
         user.shows(user.http.post("/login", data={"token": os.environ["FLEET_TOKEN"]}))
-        shown = user.open("/services/web").partition("Releases")[2]
-    assert re.match(r" 2\.0 runs now, .* ✓ snapshot ✓ job migrate ✓ replicas 1/1 ✓ verified 1\.0 found", shown), shown
+        shown = user.open("/services/web").partition("Versions and their data")[2]
+    assert re.match(r" 2\.0 Running .* ✓ snapshot · ✓ job migrate · ✓ replicas 1/1 · ✓ verified 1\.0 Found", shown), (
+        shown
+    )
 
 
 def test_a_held_update_is_notified_by_its_name():
@@ -785,7 +787,8 @@ def test_old_code_that_fails_only_later_on_migrated_data_takes_its_fix_at_once()
         assert len(world.get("/actions?kind=deploy_service")["items"]) == 2, world.get("/updates")
 
 
-def test_a_fix_that_the_rate_limit_delays_is_notified_with_a_command_that_works():
+@pytest.mark.parametrize("web_alone_first", [False, pytest.param(True, marks=pytest.mark.deep)])
+def test_a_fix_that_the_rate_limit_delays_is_notified_with_a_command_that_works(web_alone_first):
     with SimulatedWorld(application(job=True)) as world:
         policy = json.loads((file := world.start().folder / "policy.yml").read_text())
         next(rule for rule in policy["rules"] if rule["kind"] == "deploy_service")["rate_limit"]["max"] = 1
@@ -795,14 +798,16 @@ def test_a_fix_that_the_rate_limit_delays_is_notified_with_a_command_that_works(
         world.begin(Event(0, "release", "web"), Build(3))
         world.wait(200)
         assert [each["severity"] for _, each in world.messages if "may be the fix" in each["text"]] == ["error"] * 2
-        [command] = {each["command"] for each in world.get("/updates")["items"] if each["service"] != "migrate"}
-        for deploy in command.split(" --wait && "):
+        updates = {each["service"]: each for each in world.get("/updates")["items"]}
+        alone = f"fleetwarden deploy web {updates['web']['available']} --break-glass --reason test"
+        for deploy in [*[alone] * web_alone_first, updates["queue"]["command"]]:
             assert world.command(*deploy.split()[1:])[0] == 0
             for approval in world.get("/approvals?state=pending&kind=deploy_service")["items"]:
                 world.command("approvals", "grant", approval["id"])
             world.wait(200)
             behind = any("web runs it already" in each["text"] for _, each in world.messages)
-        assert ([run.build.number for name in ("web", "queue") for run in world.runs(name)], behind) == ([3, 3], True)
+        assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [3, 3]
+        assert behind == web_alone_first
 
 
 def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():

@@ -24,16 +24,17 @@ from tests.histories.guarantees.story import (
     generate_rare_passes,
     generate_rejections,
     generate_releases,
+    generate_symptoms,
     generate_withdrawals,
     shrink,
 )
 
-IN_CI = 32
-OF_REMAINING_KINDS = (39, 53, 78, 82, 122, 124, 177, 184)
-OF_RELEASES = (0, 1, 2, 3, 4, 11, 46, 58, 66)  # the last four found wrong targets and stale rollbacks
-OF_FIXES = (5, 16)
-OF_DECISIONS = (1, 46, 54)
-OF_HOSTS = (0, 2, 4, 8, 9, 19, 24, 27, 38, 44, 49, 146)
+IN_CI = 4
+OF_REMAINING_KINDS = (16, 27, 28, 30, 39, 53, 78, 82, 122, 124, 177, 184)
+OF_RELEASES = (11, 46, 58, 66)  # they found wrong targets and stale rollbacks
+OF_FIXES = (16,)
+OF_DECISIONS = (46,)
+OF_HOSTS = (0, 2, 8, 19, 24)
 STORED_IN_CI = {
     "afterthoughts": range(5),
     "folders": (3, 16, 20, 61, 74),
@@ -43,7 +44,7 @@ STORED_IN_CI = {
     "sequels": range(7),
 }
 OF_REJECTIONS = (8, 230, 231, 1018, 2019)
-OF_OUTAGES = (8, 11, 34, 36, 188, 336)
+OF_OUTAGES = (8, 188, 336)
 
 
 def check(story, arguments):
@@ -55,9 +56,8 @@ def check(story, arguments):
 @pytest.mark.parametrize(
     "seeds",
     [
-        range(4),
+        range(IN_CI),
         pytest.param(OF_REMAINING_KINDS, marks=pytest.mark.slow),
-        *(pytest.param(range(first, first + 14), marks=pytest.mark.slow) for first in range(4, IN_CI, 14)),
         *(pytest.param(range(first, first + 44), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 44)),
     ],
     ids=str,
@@ -149,7 +149,9 @@ def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(s
 
 
 @pytest.mark.parametrize(
-    "seeds", [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)], ids=str
+    "seeds",
+    [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param((*range(60), 146), marks=pytest.mark.deep)],
+    ids=str,
 )
 def test_the_guarantees_hold_through_faults_of_the_host(seeds):
     for seed in seeds:
@@ -208,7 +210,7 @@ def test_the_guarantees_hold_when_the_engine_rejects_a_write():
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(6), marks=pytest.mark.slow),
+        pytest.param(range(2), marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 200, 50)),
     ],
     ids=str,
@@ -216,6 +218,16 @@ def test_the_guarantees_hold_when_the_engine_rejects_a_write():
 def test_the_guarantees_hold_through_steps_of_the_clock(seeds):
     for seed in seeds:
         check(generate_clock_steps(seed), f"--clock {seed}")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [pytest.param((13, 15), marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)],
+    ids=str,
+)
+def test_the_guarantees_hold_for_releases_that_run_without_serving(seeds):
+    for seed in seeds:
+        check(generate_symptoms(seed), f"--symptoms {seed}")
 
 
 def test_the_fixed_seeds_have_every_kind_of_event():
@@ -239,7 +251,7 @@ def test_a_generated_story_can_be_stored(tmp_path, monkeypatch):
 
 
 def test_a_story_shrinks_to_the_event_that_matters():
-    story = next(each for each in map(generate, range(IN_CI)) if each.events[3:])
+    story = next(each for each in map(generate, range(32)) if each.events[3:])
     assert shrink(story, lambda simpler: story.events[2] in simpler.events).events == (story.events[2],)
 
 

@@ -24,13 +24,13 @@ from fleetwarden.app.monitoring import alert_rules
 from fleetwarden.controllers.incidents import recorder
 from fleetwarden.controllers.observation import allowances
 from fleetwarden.controllers.reconciler import backoff, controller
-from fleetwarden.controllers.state import applications
-from fleetwarden.controllers.updates import planner
 from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import advice, lifecycle, notifying, remedies, situation, states, summary
+from fleetwarden.domain.releases import turns
+from fleetwarden.domain.releases.history import History
 from fleetwarden.domain.rollouts import views
-from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.domain.updates import obstacles
 from tests.histories.guarantees.simulated.world import play
 from tests.histories.guarantees.stored import stories
 from tests.histories.guarantees.story import (
@@ -40,11 +40,20 @@ from tests.histories.guarantees.story import (
     generate_outages,
     generate_rare_passes,
     generate_releases,
+    generate_symptoms,
 )
 
 
 def without(patch, module, table, rule):
     patch(module, table, tuple(each for each in getattr(module, table) if each is not rule))
+
+
+def a_watch_ignores_alerts(patch):
+    patch(watcher, "alert_verdict", lambda _: None)
+
+
+def an_incident_ignores_alerts(patch):
+    patch(situation.Situation, "alert_behind", lambda *_: None)
 
 
 def an_outage_needs_a_failed_replica(patch):
@@ -128,8 +137,8 @@ def a_file_names_no_database_server(patch):
 
 
 def a_restore_leaves_a_member_whose_fix_waits(patch):
-    running = applications._running
-    patch(applications, "_running", lambda *given, **_: running(*given, restoring=False))
+    go_back = turns._go_back
+    patch(turns, "_go_back", lambda of, name, part: go_back(of, name, part) if of.reports[name].runs_part else None)
 
 
 def a_rollback_takes_a_waiting_fix_for_the_release(patch):
@@ -137,7 +146,7 @@ def a_rollback_takes_a_waiting_fix_for_the_release(patch):
 
 
 def old_code_that_fails_behind_a_job_holds_its_fix(patch):
-    patch(planner.UpdatePlanner, "_fails_behind_job", lambda *_: False)
+    patch(obstacles, "_fails_behind_job", lambda *_: False)
 
 
 def a_shutdown_looks_like_the_end_of_a_job(patch):
@@ -274,6 +283,8 @@ def one_page_stands_for_every_outage_of_its_incident(patch):
 
 
 SOURCES = {  # a generator, or a file of stored stories
+    a_watch_ignores_alerts: generate_symptoms,
+    an_incident_ignores_alerts: generate_symptoms,
     a_restart_ends_the_wait_for_a_folder: "folders",
     a_missing_mount_source_fails_its_update: "folders",
     a_start_on_a_new_folder_is_not_noticed: "folders",
@@ -364,6 +375,8 @@ PLANTED = [
     (a_lost_network_counts_against_a_release, "false_failure", 25),
     (a_container_without_a_network_is_cloned, "false_status", 0),
     (a_new_plane_forgets_what_may_have_vanished, "silent_outage", 9),
+    (a_watch_ignores_alerts, "false_success", 13),
+    (an_incident_ignores_alerts, "false_resolve", 13),
 ]
 
 

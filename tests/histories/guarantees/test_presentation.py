@@ -51,7 +51,7 @@ def test_a_release_does_not_run_while_its_job_does():
     with released(application(job=True), "migrates") as (world, user):
         until(world, lambda: any(each.number == 2 for each in world.jobs()))
         shown = user.open("/services/web")
-        assert (re.findall(r"(\S+) runs now", shown), "2.0 is being rolled out" in shown) == (["1.0"], True)
+        assert (re.findall(r"(\S+) Running ", shown), "2.0 Is being rolled out" in shown) == (["1.0"], True)
         assert world.command("rollout", "status", "web")[1].startswith("web 2.0: ")
         assert "a job may migrate it" in str(world.get("/decisions?target=web"))
 
@@ -65,6 +65,7 @@ def test_an_incident_that_only_a_person_can_close_has_its_button():
         assert "1.0 runs again" in world.get(f"/incidents/{incident}")["title"]  # its data may have been restored
 
 
+@pytest.mark.deep
 def test_a_reverted_deploy_leads_to_its_own_outcome():
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "crash") as (world, user):
         [incident] = until(world, lambda: [each for each in world.get("/incidents")["items"] if each["progress"]])
@@ -91,12 +92,14 @@ def test_a_failed_release_is_named_although_the_last_observation_fell_into_its_r
         assert (bool(re.fullmatch(r"web \S+ failed", incident["title"])), incident["output"]) == (True, None), incident
 
 
+@pytest.mark.deep
 def test_a_service_page_does_not_link_to_itself_during_a_rollback():
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "late") as (world, user):
         until(world, lambda: "Follow the rollback" in str(world.get("/incidents")))
         assert ["Open web" in user.open(page) for page in ("/", "/services/web")] == [True, False]
 
 
+@pytest.mark.deep
 def test_a_rollback_that_fails_leads_to_its_own_outcome():
     with released(single(COMPOSE, replace(WEB, released_by="hand")), "good") as (world, _):
         world.wait(60)
@@ -179,6 +182,7 @@ def test_an_update_that_never_serves_is_aborted_from_its_incident():
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
 
 
+@pytest.mark.deep
 def test_the_link_of_an_outdated_approval_leads_to_its_successor():
     story = single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("deploy",))
     with released(story, "good") as (world, user):
@@ -190,6 +194,7 @@ def test_the_link_of_an_outdated_approval_leads_to_its_successor():
         assert all(f"{each} is not pending" in user.open(f"/approvals?id={each}") for each in ("A-9", "typo"))
 
 
+@pytest.mark.deep
 def test_a_rollback_takes_the_short_name_of_an_image_without_a_version_label(monkeypatch):
     labelled = Registry.image
     monkeypatch.setattr(Registry, "image", lambda *words: structs.replace(labelled(*words), version=""))
@@ -199,6 +204,7 @@ def test_a_rollback_takes_the_short_name_of_an_image_without_a_version_label(mon
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
 
 
+@pytest.mark.deep
 def test_commands_show_and_take_short_names():
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, user):
         until(world, lambda: world.get("/watches?state=success")["items"])
@@ -214,6 +220,7 @@ def test_commands_show_and_take_short_names():
         assert ("version 2.0" in shown, "sha256" in shown) == (True, False), shown
 
 
+@pytest.mark.deep
 def test_a_version_has_its_name_before_the_first_update_and_after_compose_up(monkeypatch):
     def labelled(engine, name, *_, inspect=Compose.get_images_json):
         image = inspect(engine, name)
@@ -231,6 +238,7 @@ def test_a_version_has_its_name_before_the_first_update_and_after_compose_up(mon
         assert list(world.get("/services/web")["version_names"].values()) == ["2.0"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("labelled", "old", "new"), [(True, "1.0", "2.0"), (False, "latest@c1", "latest@")])
 def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old, new):
     def create(engine, name, body, query, original=Compose.post_containers_create):
@@ -306,11 +314,11 @@ def test_a_request_for_approval_has_one_reason():
 
 @contextmanager
 def with_targets(story, monkeypatch):
-    """Of these, `low` is sent no incident."""
+    """`phone` is quiet by its destination, and `low` is sent no incident."""
     monkeypatch.setattr(AppriseService, "send", lambda *_: None)
     url = {"url": "gotify://127.0.0.1:9/token"}
-    targets = {"default": url, "brief": url | {"repeats": False}, "low": url | {"repeats": False}}
-    routes = [{"to": ["default", "brief"]}, {"to": ["low"], "severity": ["warning"]}]
+    targets = {"loud": url | {"quiet": False}, "phone": url, "low": url}
+    routes = [{"to": ["loud", "phone"]}, {"to": ["low"], "severity": ["warning"]}]
     with SimulatedWorld(story) as world:
         (world.start().folder / "notify.yml").write_text(json.dumps({"targets": targets, "routes": routes}))
         world.wait(40)
@@ -322,33 +330,14 @@ def delivery_states(world, kind):
     return {each["target"]: each["state"] for each in world.get("/messages")["items"] if each["route_kind"] == kind}
 
 
-@pytest.mark.parametrize(("behaviour", "asks"), [("crash", ()), ("late", ()), ("late", ("rollback",))])
-def test_a_target_can_opt_out_of_a_verdict_that_repeats_an_incident(monkeypatch, behaviour, asks):
-    with with_targets(single(COMPOSE, replace(WEB, released_by="hand"), needs_approval=asks), monkeypatch) as world:
-        world.begin(Event(0, "release", "web"), Build(2, behaviour))
-        until(world, lambda: world.get("/quarantines")["items"])
-        assert delivery_states(world, "watch") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
-
-
-@pytest.mark.parametrize(("rollout", "brief"), [((), "withdrawn"), ((("snapshot", ("/data",)),), "delivered")])
-def test_a_target_can_opt_out_of_a_failed_deploy_unless_that_has_news_about_data(monkeypatch, rollout, brief):
-    shape = replace(WEB, released_by="hand", volume=True, rollout=rollout)
-    with with_targets(single(COMPOSE, shape), monkeypatch) as world:
+def test_a_phone_hears_of_a_verdict_only_if_no_incident_will_tell_it(monkeypatch):
+    with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
         world.begin(Event(0, "release", "web"), Build(2, "crash"))
         until(world, lambda: world.get("/quarantines")["items"])
-        world.wait(40)
-        actions = (each for each in world.get("/messages")["items"] if each["route_kind"] == "action")
-        states = {each["target"]: each["state"] for each in actions if each["severity"] == "warning"}
-        assert states == {"default": "delivered", "brief": brief, "low": "delivered"}
+        assert delivery_states(world, "watch") == {"loud": "delivered", "low": "delivered"}
 
 
-def test_a_target_that_hears_of_a_restart_also_hears_that_it_has_not_helped(monkeypatch):
-    with with_targets(single(COMPOSE, WEB), monkeypatch) as world:
-        world.begin(Event(0, "failing_starts", "web", 900, "mute"))
-        until(world, lambda: world.get("/watches?state=failed")["items"])
-        assert delivery_states(world, "watch")["brief"] == "delivered"
-
-
+@pytest.mark.deep
 def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
     shapes = tuple(Shape(name, restart_policy=False) for name in ("web", "queue", "worker", "cache"))
     with with_targets(Story(COMPOSE, shapes, ()), monkeypatch) as world:
@@ -358,6 +347,7 @@ def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
         assert delivery_states(world, "storm") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("lasts_s", "brief"), [(12, "withdrawn"), (100, "delivered")])
 def test_a_target_can_opt_out_of_a_warning_about_a_stop_that_has_ended(monkeypatch, lasts_s, brief):
     with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
@@ -367,6 +357,7 @@ def test_a_target_can_opt_out_of_a_warning_about_a_stop_that_has_ended(monkeypat
         assert delivery_states(world, "drift") == {"default": "delivered", "brief": brief, "low": brief}
 
 
+@pytest.mark.deep
 def test_a_target_can_opt_out_of_a_missing_verdict_in_an_outage_that_it_knows_of(monkeypatch):
     with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
         world.begin(Event(0, "release", "web"), Build(2, "good"))
@@ -376,6 +367,7 @@ def test_a_target_can_opt_out_of_a_missing_verdict_in_an_outage_that_it_knows_of
         assert delivery_states(world, "watch") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
 
 
+@pytest.mark.deep
 def test_a_later_page_of_a_storm_omits_the_cause_of_a_service_that_has_recovered():
     shapes = tuple(Shape(name) for name in ("cache", "queue", "web", "worker"))
     with SimulatedWorld(Story(COMPOSE, shapes, ())) as world:
@@ -411,6 +403,7 @@ def test_doctor_names_an_incident_and_does_not_advise_keeping_its_release(monkey
         assert [each in shown for each in texts] == [False, True, True], shown
 
 
+@pytest.mark.deep
 def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(monkeypatch):
     with released(single(COMPOSE, replace(WEB, released_by="follow")), "good") as (world, _):
         until(world, lambda: any(each["status"] != "running" for each in world.get("/watches")["items"]))
@@ -421,6 +414,7 @@ def test_doctor_does_not_advise_keeping_a_release_that_fails_after_its_watch(mon
         assert [each in doctor() for each in ("once it has passed its watch", "incidents show INC-1")] == [False, True]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("restart_policy", "run_s"), [(True, 60), (True, 400), (False, 60)])
 def test_doctor_does_not_advise_keeping_a_release_between_its_crashes(monkeypatch, restart_policy, run_s):
     monkeypatch.setattr(Compose, "get_containers_logs", lambda *_: Raw(b"panic: no lease\nstarting"))

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from fleetwarden.controllers.notifications.quiet import review
+from fleetwarden.controllers.notifications.records import StoredRecords
+from fleetwarden.domain.messages import review
 from tests.histories.guarantees import configuration
 from tests.histories.guarantees.simulated.world import SimulatedWorld
 from tests.histories.guarantees.story import COMPOSE, Event, Shape, Story
@@ -129,8 +130,8 @@ def test_repairs_are_lines_of_a_report_until_they_are_one_warning():
         for _ in range(5):
             world.begin(Event(0, "hang", "web"), None)
             world.wait(700)
-        repaired = ("low", "web was restarted, and is up")
-        assert heard(world) == [repaired, repaired, ("normal", "web is up, but has needed 3 restarts within a day")]
+        repaired = ("low", "web was restarted")
+        assert heard(world) == [repaired, repaired, ("normal", "web has needed 3 restarts within a day (it is up)")]
 
 
 def test_an_outage_is_one_page_and_one_resolve():
@@ -179,3 +180,27 @@ def test_an_agenda_that_would_not_fit_the_store_is_told_at_once(monkeypatch):
     with running(WEB, phone={"report_at": "07:00"}) as world:
         release(world, "good")
         assert heard(world, 200) == [("low", "web is updated to 2.0")]
+
+
+def test_a_report_names_the_restarts_around_a_gap_in_the_observations():
+    with running(WEB) as world:
+        world.begin(Event(0, "hang", "web"), None)
+        world.wait(120)
+        with during(world, "invalid_entry", "web"):
+            world.wait(170)
+        assert ("low", "web was restarted") in heard(world)
+
+
+@pytest.mark.parametrize("keeps_observation", [True, False])
+def test_a_resolve_does_not_call_a_service_up_that_has_gone_out_of_sight(keeps_observation, monkeypatch):
+    with running(WEB) as world:
+        with during(world, "failing_starts", "web"):
+            world.wait(100)
+        while world.get("/incidents")["items"][0]["state"] != "recovering":
+            world.wait(5)
+        if not keeps_observation:  # as when the observer itself fails
+            router = world.plane.components.notifications.router
+            monkeypatch.setattr(router, "_surroundings", router._surroundings._replace(seen=lambda _: None))
+            monkeypatch.setattr(StoredRecords, "faults", {})
+        with during(world, "engine_outage"):
+            assert heard(world, 50)[-1] == ("normal", "web had recovered, but is not seen to serve now")

@@ -51,6 +51,7 @@ class World(Protocol):
     slack_s: float  # how late its own measurements can be
     messages: list[tuple[float, dict]]  # as a webhook for every notice receives them
     interruptions: list[Interruption]
+    requests: dict[str, list[tuple[float, int]]]  # times and statuses; only with monitoring or a shape that listens
     twin: object  # its `up(shape, build)` releases with the platform's tool
 
     def now(self) -> float: ...

@@ -36,3 +36,20 @@ def test_who_clears_a_quarantine_is_the_author_of_each_update_that_it_blocked():
         assert world.command("quarantine", "clear", "web", "--reason", "test")[0] == 0
         world.wait(300)
         assert requesters(world, "deploy_service") == {"web": True, "queue": True}
+
+
+@pytest.mark.parametrize(
+    ("build", "outcome"),
+    [(Build(2), "updated"), pytest.param(Build(2, "crash"), "undone_in_part", marks=pytest.mark.deep)],
+)
+def test_who_deploys_a_paused_update_moves_its_whole_application_and_is_the_requester_of_each_part(build, outcome):
+    with SimulatedWorld(application(job=True, snapshot=True)) as world:
+        world.start().command("updates", "pause", "web")
+        world.begin(Event(0, "release", "web"), build)
+        world.wait(200)
+        assert world.command("updates", "deploy", "queue")[0] == 0
+        world.wait(700)
+        assert requesters(world, "deploy_service") == {"web": True, "queue": True}
+        updates = world.get("/updates")
+        running = {each["running"] for each in updates["items"] if each["service"] in ("web", "queue")}
+        assert (len(running), {each["service"]: each["outcome"] for each in updates["recent"]}["web"]) == (1, outcome)

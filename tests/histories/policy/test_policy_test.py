@@ -78,12 +78,20 @@ CASES = [
     ({"command": "adopt"}, "resolve_drift", lambda plane, caller: plane.wishes.adopt(caller, "web", **TEST)),
     ({"command": "reassert"}, "resolve_drift", lambda plane, caller: plane.wishes.reassert(caller, "web", **TEST)),
     *(({"command": f"rollout {each}"}, "deploy_service", rollout(each)) for each in ("pause", "resume", "promote")),
-    *(({"command": f"updates {each}"}, "deploy_service", choice(each)) for each in ("skip", "pause", "resume")),
+    *(
+        ({"command": f"updates {each}"}, "deploy_service", choice(each))
+        for each in ("skip", "pause", "resume", "unhold")
+    ),
     *(({"command": f"rollout {each}"}, "rollback_service", rollout(each)) for each in ("abort", "accept")),
     (
         {"command": "quarantine clear"},
         "deploy_service",
         lambda plane, caller: plane.components.quarantining.clear(caller, "web", **TEST),
+    ),
+    (
+        {"command": "events dismiss"},
+        "deploy_service",
+        lambda plane, caller: plane.components.events.dismissal.dismiss(caller, "web", **TEST),
     ),
     (
         {"command": "snapshots remove"},

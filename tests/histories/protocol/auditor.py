@@ -505,6 +505,8 @@ class Auditor:
         tier = self._tier(row["kind"], row["target"])
         approval = None if row["approval_seq"] is None else self.approvals.get(row["approval_seq"])
         waives = [] if approval is None else json.loads(approval["waives"])
+        if approval is not None and json.loads(approval["amendments"]).get("blast"):
+            waives.append("blast")
         if tier == "forbidden":
             self.find(f"{name} passed commit 1 though {row['kind']} {row['target']} is forbidden")
         if tier == "approval_required" and "tier" not in waives:

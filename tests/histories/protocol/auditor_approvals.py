@@ -113,6 +113,9 @@ class ApprovalsAuditor:
         if _needed(row) != _needed(old):
             self.figures["approvers changed"] += 1
             self._judge_approvers(name, row)
+        widened = len({json.loads(each["amendments"]).get("blast", "") for each in (old, row)}) > 1
+        if widened and (old["status"] != "pending" or json.loads(old["votes"])):
+            self._find(f"{name} was widened to the blast radius after a vote")
         before, after = (set(json.loads(each["amendments"]).get("withdrawn", ())) for each in (old, row))
         for place in sorted(after - before):
             vote = json.loads(row["votes"])[place]

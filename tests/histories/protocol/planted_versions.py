@@ -12,9 +12,9 @@ from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state import desired, quarantine, watch_finish, watch_start
 from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.rollouts import rollback
-from fleetwarden.domain.rollouts.rollback import Target
-from fleetwarden.domain.rollouts.watch import OnFail
+from fleetwarden.domain.releases import rollback
+from fleetwarden.domain.releases.rollback import Target
+from fleetwarden.domain.watches.watch import OnFail
 from tests.histories.protocol.planted import Planted, ignore
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ import msgspec
 from fleetwarden.controllers.execution import settlement
 from fleetwarden.controllers.watches import scale_back, watcher
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.rollouts import watch as rollouts_watch
-from fleetwarden.domain.rollouts.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
+from fleetwarden.domain.watches import watch as rollouts_watch
+from fleetwarden.domain.watches.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
 from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from tests.histories.protocol.planted import Planted
 from tests.histories.protocol.planted_intents import RESTLESS, OnLoad

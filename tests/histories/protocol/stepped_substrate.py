@@ -10,6 +10,7 @@ from threading import RLock
 
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, ServiceStatus
+from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.reconciliation.recovery import judge
 from fleetwarden.domain.rollout_state import Halt, Verb
 from fleetwarden.domain.rollouts import steps, views
@@ -209,7 +210,7 @@ class SteppedSubstrate:
         prepared = not pulls or self._prepared.get(call.key, math.inf) <= self.clock.monotonic()
         return views.View(
             replicas=replicas,
-            failure=None if replicas else Halt(code="not_started", reason=f"{service.name} is not started"),
+            failure=None if replicas else Halt(code="not_started", reason=untyped(f"{service.name} is not started")),
             prepared=prepared,
             preparing="pulling" if call.key in self._prepared and not prepared else "",
             start_first=service.rollout.order == START_FIRST,

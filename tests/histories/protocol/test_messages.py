@@ -16,8 +16,7 @@ import pytest
 
 from fleetwarden.controllers.notifications import delivery, routing
 from fleetwarden.controllers.notifications.delivery import NotificationSender
-from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.controllers.notifications.quiet.target import Surroundings
+from fleetwarden.controllers.notifications.records import Surroundings
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, Retryable, StoreUnavailable
@@ -27,6 +26,7 @@ from fleetwarden.ports.notices import Message
 from fleetwarden.ports.stores import Page, Store, StoreHealth, Tx
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
+from fleetwarden.wording.layout import message_of
 
 T = TypeVar("T")
 HISTORIES = 4

@@ -14,20 +14,18 @@ from tests.histories.protocol import history
 PACKAGE = Path(fleetwarden.__file__).parent
 RECORD_ID = re.compile(r"\b(?:[A-Z]|INC)-\d+\b")
 TRAILING_IDS = re.compile(r" \([^()]*\)$")
-NAMES_A_KIND = re.compile(r"NoticeKind\.|pending_approval\(|\*\*kind\b|'incident':|'storm':|actor='deploy_watch'")
 
 
-def test_every_place_that_writes_a_notice_names_a_kind():
-    calls = {
-        f"{file.name}:{node.lineno}": text
+def test_the_source_writes_no_notice_as_text():
+    calls = [
+        f"{file.name}:{node.lineno}"
         for file in PACKAGE.rglob("*.py")
-        if 'topic="notice"' in (source := file.read_text())
+        if "Untyped.TEXT" in (source := file.read_text()) or 'topic="notice"' in source
         for node in ast.walk(ast.parse(source))
-        if isinstance(node, ast.Call) and any(ast.unparse(keyword) == "topic='notice'" for keyword in node.keywords)
-        if "summary=" in (text := ast.unparse(node)) or "detail=" in text
-    }
-    assert len(calls) > 25
-    assert [place for place, text in calls.items() if not NAMES_A_KIND.search(text)] == []
+        if isinstance(node, ast.Call) and re.search(r"topic='notice'.*summary=|reason=Untyped", ast.unparse(node))
+        if "otice(" in ast.unparse(node) or "topic=" in ast.unparse(node)
+    ]
+    assert calls == []
 
 
 def test_the_reference_lists_exactly_the_kinds():

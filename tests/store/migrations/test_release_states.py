@@ -6,8 +6,8 @@ import sqlite3
 import psycopg
 import pytest
 
-from fleetwarden.domain.lifecycles import DataState
-from fleetwarden.domain.rollouts.releases import Peers, Rollback
+from fleetwarden.domain.lifecycles import Course, DataState
+from fleetwarden.domain.releases.history import Rollback
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing.system import FakeClock
 from tests.store.migrations.test_schema import migrated_postgresql, migrated_sqlite
@@ -22,13 +22,12 @@ CASES = [  # the fields in 0.4.0, and what the release says afterwards
     ({**KEPT, "verified": True, "rejected": True}, {"verified": True}),
     ({**KEPT, "failure": CHECK, "verified": True}, {"verified": True}),
     ({**KEPT, "failure": CHECK, "rejected": True}, {"verified": False}),
-    ({**FAILED, **COPIED}, {"data": DataState.IN_USE, "may_be_kept": True}),
+    ({**FAILED, **COPIED}, {"data": DataState.IN_USE}),
     ({**FAILED, "undone": True, "migrated": True}, {"data": DataState.CHANGED, "undone": True}),
     ({**FAILED, **COPIED, "undone": True}, {"data": DataState.RESTORED, "undone": True}),
     ({**FAILED, **COPIED, "undone": True, "uncovered": True}, {"data": DataState.CHANGED}),
     ({**FAILED, **COPIED, "undone": True, "unrestored": "its data"}, {"data": DataState.CHANGED}),
-    ({**FAILED, "left_alone": True}, {"peers": Peers.ROLLED_BACK, "may_be_kept": False}),
-    ({**FAILED, "failure": {**CHECK, "cause": "together"}, "reprieved": True}, {"may_be_kept": True}),
+    ({**FAILED, "left_alone": True, "application": "shop", "members": ["web"]}, {"application": "shop"}),
     (
         {**FAILED, "rollback_due": True, "rollback": {"key": "k", "attempt": 1, "decided": True}},
         {"rollback": Rollback(key="k", attempt=1, decided=True, displaced=True)},
@@ -48,7 +47,9 @@ def write_old_histories(run):
 def check(location):
     store = open_store(location, FakeClock())
     histories = store.read(lambda tx: tx.releases.these(["web", "new"]))
+    shop = store.read(lambda tx: tx.applications.get("shop"))
     store.close()
+    assert shop.course is Course.BACK
     assert histories["new"].releases == ()
     for release, (old, expected) in zip(histories["web"].releases, CASES, strict=True):
         assert {name: getattr(release, name) for name in expected} == expected, old

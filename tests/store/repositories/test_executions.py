@@ -43,6 +43,7 @@ def test_an_execution_is_read_back_as_it_was_written(store):
     [execution] = written(store, draft(record))
     assert store.read(lambda tx: tx.executions.of_action(record.seq)) == [execution]
     fields = msgspec.structs.asdict(draft(record))
+    assert fields.pop("output") == ""  # a draft's output becomes the end of the detail
     assert {name: getattr(execution, name) for name in fields} == fields
 
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from fleetwarden.domain.errors import Conflict
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.watches import WatchDraft
 
 

@@ -26,6 +26,7 @@ EXPECTED = {
     errors.StaleRevision("stale"): 409,
     errors.OutboxConflict("other"): 409,
     errors.Retryable("later"): 503,
+    errors.Throttled("later", 60): 503,
     errors.StoreUnavailable("gone"): 503,
     errors.OutcomeUnknown("who knows"): 503,
     oidc.ProviderUnavailable("down"): 503,

@@ -57,21 +57,21 @@ def test_the_console_shows_the_progress_and_gives_its_buttons_to_operators(site,
     def card(role):
         browser = TestClient(site.app, base_url="http://127.0.0.1:8800")
         browser.post("/login", data={"token": site.token(role)})
-        return browser, re.search(r'id="rollout".*?id="actions"', browser.get("/services/web").text, re.DOTALL)[0]
+        return browser, re.search(r'id="rollout".*?</article>', browser.get("/services/web").text, re.DOTALL)[0]
 
     storm = "storm since 2026-12-26T15:47:24.114146Z: 3 of 6 services of the fleet are unhealthy"
     monkeypatch.setattr("fleetwarden.app.fleet.status.storm_warnings", lambda _: [storm])
     browser, shown = card("viewer")
     fleet = browser.get("/").text
-    for text in (">2, 1<", "(version 2): paused<", ">rollout paused, 1 of 3 updated: ", "storm since"):
+    for text in (">2, 1<", "Rollout paused", "storm since"):
         assert text in fleet
     assert not re.search(r"\d\dT\d\d:", re.sub(r"<[^>]*>", "", fleet))
     assert "1 of 3 updated" in shown
     assert "<button" not in shown
     browser, shown = card("operator")
-    assert re.findall(r'<button name="command" value="(\w+)">', shown) == ["pause", "promote", "abort"]
-    kinds = re.findall(r'name="kind" value="(\w+)_service"', browser.get("/services/web").text)
-    assert kinds == ["stop", "scale", "rollback"]
+    assert re.findall(r'name="command" value="(\w+)"', shown) == ["pause", "promote", "abort"]
+    kinds = re.findall(r"kind=(\w+)_service", browser.get("/services/web").text)
+    assert set(kinds) == {"stop", "scale", "rollback"}
     form = {"form_secret": re.search(r'name="form_secret" value="([^"]+)"', shown)[1], "target": "web"}
     assert "is aborted" in browser.post("/page/rollout", data=form | {"command": "abort"}).text
     assert site.reaches("failed")["version"] == "2"

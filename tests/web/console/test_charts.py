@@ -1,7 +1,7 @@
 """Chart samples cover a day, survive a restart and stay bounded."""
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.app.fleet import trends
+from fleetwarden.app.fleet import strips, trends
 
 PASSES = ("fleet_reconciler", "supervision")
 
@@ -49,3 +49,17 @@ def test_a_long_series_is_reduced_without_losing_an_outage():
     shown = trends._reduced(samples, 0, lowest=True)
     assert (1234, 0) in shown
     assert len(shown) <= trends.POINTS_MAX
+
+
+def test_a_signal_keeps_the_peak_of_each_interval():
+    track = trends._Track()
+    for at, jobs in ((0, 41), (5, 174), (10, 90), (31, 41), (62, 41)):
+        track.record(at, {"jobs": jobs})
+    assert [sample for _, sample in track.buffered] == [(0, 41), (5, 174), (31, 41)]
+
+
+def test_a_strip_shows_outages_and_releases_but_no_planned_restart():
+    hour, now = 3600, 100 * 3600 + 60
+    ready = [(96 * hour, 1), (97 * hour, 0), (97 * hour + 5, 1), (98 * hour, 0), (98 * hour + 90, 1)]
+    hours = strips.strip(now, {"ready": ready, "replicas": [(96 * hour, 1)]}, [], [99 * hour + 1])
+    assert hours[-6:] == ["unknown", "up", "up", "down", "release", "up"]

@@ -16,7 +16,7 @@ from fleetwarden.domain.actions import ExecutionState, Kind
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.presentation.labels import asked_for, done_words
 from fleetwarden.presentation.times import spelled
-from fleetwarden.web.console import formatting
+from fleetwarden.web.console import formatting, prose, states
 
 NOW = "2027-01-15T12:00:00.000000Z"
 
@@ -63,15 +63,16 @@ def test_every_duration_can_be_formatted(seconds: float) -> None:
         ("2027-19-15T13:20:07Z", "2027-19-15T13:20:07Z"),
         ("3 times in the last 3600 s, then 45 s", "3 times in the last 1 h, then 45 s"),
         ("ram 512,000,000 bytes, 1.5e+09 bytes, 300 bytes", "ram 512 MB, 1,500 MB, 300 bytes"),
+        ("waits for approval A-1 (policy.yml:5); see X-3 (D-2)", "waits for approval; see the action"),
         ("run `fleetwarden <b>`", "run fleetwarden <b>"),
     ],
 )
 def test_a_message_has_named_times_readable_quantities_and_no_backticks(text, said):
-    assert formatting.linked(text).striptags() == said
+    assert prose.plain(text).striptags() == said
 
 
 def test_ids_link_below_the_public_path():
-    assert formatting.linked("INC-3 A-1", "/fleet") == (
+    assert prose.exact("INC-3 A-1", "/fleet") == (
         '<a href="/fleet/incidents/INC-3">INC-3</a> <a href="/fleet/records/A-1">A-1</a>'
     )
 
@@ -155,7 +156,7 @@ def test_every_end_of_every_kind_has_words(kind: Kind, state: ExecutionState, dr
 
 @pytest.mark.parametrize("state", list(OutboxState))
 def test_every_state_of_an_action_has_words_that_are_not_its_name(state: OutboxState) -> None:
-    said = formatting.outcome_in_words({"state": state.value})
+    said = states.outcome({"state": state.value}, None).label.lower()
     assert "_" not in said
     assert (said == "outcome unknown") == (state is OutboxState.RECOVERY_PENDING)
     assert (said == "done") == (state is OutboxState.SUCCEEDED)
@@ -216,27 +217,36 @@ def a_service(**changes: Any) -> dict[str, Any]:
         "desired": {"state": "running", "replicas": 2},
         "observed": {"existing": 2},
         "open_action": None,
+        "foreign": [],
+        "overrides": None,
         "last_action": None,
         **changes,
     }
 
 
 def test_an_unobserved_count_is_not_shown_as_zero() -> None:
-    assert formatting.ready(a_service()) == "2/2"
-    assert formatting.ready(a_service(observed=None, ready=0)) == "?/2"
+    assert states.readiness(a_service()) == "2 of 2"
+    assert states.readiness(a_service(observed=None, ready=0)) == "? of 2"
 
 
-def test_a_service_that_is_meant_to_be_stopped_is_not_called_down() -> None:
-    stopped = {"state": "stopped", "replicas": 2}
-    gone = a_service(desired=stopped, status="down", observed={"existing": 0})
-    states = [formatting.service_state(a_service(status="degraded", ready=ready)) for ready in (0, 1)]
-    assert states == ["not ready", "degraded"]
-    assert formatting.service_state(gone) == "stopped, as declared"
-    assert formatting.service_state(a_service(desired=stopped)) == "up, declared stopped"
-    assert (
-        formatting.service_state(a_service(desired=stopped, observed=None, status="unknown"))
-        == "unknown, declared stopped"
-    )
+STOPPED = {"desired": {"state": "stopped", "replicas": 2}}
+GONE = {"status": "down", "observed": {"existing": 0}}
+
+
+@pytest.mark.parametrize(
+    ("facts", "badge"),
+    [
+        ({}, ("good", "Up")),
+        ({"ready": 0}, ("warn", "Not ready")),
+        ({"ready": 0, "desired": {"state": "running", "replicas": 0}}, ("quiet", "Scaled to zero")),
+        ({"status": "degraded"}, ("warn", "Degraded")),
+        (STOPPED, ("warn", "To be stopped")),
+        (STOPPED | GONE, ("quiet", "Stopped")),
+        (STOPPED | GONE | {"overrides": {"state": "stopped", "by": "ann"}}, ("quiet", "Stopped by ann")),
+    ],
+)
+def test_a_service_is_green_only_with_a_ready_replica_and_a_stop_names_its_person(facts, badge):
+    assert states.condition(a_service(**facts))[:2] == badge
 
 
 def an_action(state: str, started_at: str | None = "2027-01-15T11:59:48.000000Z") -> dict[str, Any]:

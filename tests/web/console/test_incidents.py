@@ -9,7 +9,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Remedy
 from fleetwarden.testing.substrate import Delivery
 from fleetwarden.web.console import formatting
-from tests.web.console.world import text_of
+from tests.web.console.world import outside_details, text_of
 
 pytestmark = pytest.mark.slow
 
@@ -39,11 +39,11 @@ def test_one_press_approves_the_restart_and_no_link_does(fleet):
     assert user.http.get("/page/approvals", params=user.form("Approve")[1]).status_code == 405
     assert len(fleet.pending()) == 1
     shown = user.press("Approve")
-    assert "web: the restart of replica 0 is granted: will be executed on the next pass (A-1)." in shown
-    assert ('class="step"' in user.page, "Blocked by" in shown) == (False, False)
+    assert "Restart replica 0 of web: approved" in shown
+    assert ('id="step-' in user.page, "Blocked by" in shown) == (False, False)
     assert "is granted" not in user.open("/incidents")
     fleet.run(50)
-    assert "resolved" in user.open("/incidents/INC-1")
+    assert "Resolved" in user.open("/incidents/INC-1")
     assert user.follow("Download as Markdown").startswith("# web has recovered")
     assert "web has recovered" in user.open("/incidents")
 
@@ -51,19 +51,19 @@ def test_one_press_approves_the_restart_and_no_link_does(fleet):
 def test_a_storm_is_cleared_and_only_the_requests_shown_are_approved(fleet):
     names = fleet.storm(30)
     user = fleet.user()
-    assert "The circuit breaker is open" in user.open("/")
+    assert "the circuit breaker is open" in user.open("/")
     assert 'id="warnings"' not in user.page
     user.press("clear the circuit breaker")
     fleet.run(40)
     user.open("/approvals")
-    assert re.findall(r'<article class="card" id="A-(\d+)"', user.page) == [str(number) for number in range(1, 26)]
+    assert re.findall(r'<article class="item" id="A-(\d+)"', user.page) == [str(number) for number in range(1, 26)]
     assert len(re.search(r'name="job_ids" value="([^"]*)"', user.page)[1].split()) == 30
     assert user.page.index("Select all 30") < user.page.index("<article")
     user.open("/")
     fleet.policy(restart="approval_required", stop="approval_required")
     fleet.run(4)
     fleet.plane.proposing.propose(local_admin(), kind="stop_service", target=names[0], params={}, reason="later")
-    assert "30 granted" in user.press("Approve all 30")
+    assert "30 approved" in user.press("Approve all 30")
     assert [each.request.kind for each in fleet.pending()] == ["stop_service"]
 
 
@@ -72,7 +72,7 @@ def test_an_open_breaker_can_be_cleared_even_if_newer_incidents_hide_its_own(fle
     for _ in range(5):
         seed(fleet, NextStep(action=Remedy.ROLL_BACK, label="Roll it back", command="", service="web"), failing=1)
     user = fleet.user("operator")
-    assert "The circuit breaker is cleared" in user.press("Clear the circuit breaker", reason="fixed")
+    assert "The circuit breaker was cleared" in user.press("clear the circuit breaker")
     assert "The circuit breaker is open" not in user.page
 
 
@@ -93,8 +93,7 @@ def test_a_spent_budget_is_passed_by_an_administrator_with_a_reason(fleet):
     user.follow("break glass")
     assert "reason" in user.press("Break glass")
     assert fleet.calls() == ["restart"]
-    user.follow("break glass")
-    assert "The request is allowed" in user.press("Break glass", reason="the cause is fixed")
+    assert "Restarting web…" in user.press("Break glass", reason="the cause is fixed")
     fleet.run(4)
     assert fleet.calls() == ["restart"] * 2
 
@@ -106,9 +105,9 @@ def test_a_bad_release_is_readable_and_its_quarantine_can_be_cleared(fleet):
     user.open("/")
     user.press("Approve the rollback")
     fleet.run(60)
-    assert "Deploy 1.2 (quarantined)" in user.open("/services/shop")
-    assert "shop 1.2 is no longer in quarantine" in user.press("Clear the quarantine", reason="fixed")
-    assert "(quarantined)" not in user.page
+    assert "1.2 is in quarantine" in user.open("/services/shop")
+    assert "The quarantine of shop 1.2 was cleared" in user.press("Clear the quarantine", reason="fixed")
+    assert "in quarantine" not in outside_details(user.page)
 
 
 def test_a_restart_that_died_at_once_is_not_done(fleet):
@@ -116,9 +115,9 @@ def test_a_restart_that_died_at_once_is_not_done(fleet):
     fleet.substrate.broken.add("1")
     fleet.crash("web", seconds=30)
     user = fleet.user()
-    for path in ("/services/web", "/activity", "/records/X-1"):
-        assert "failed afterwards" in user.open(path)
-        assert 'badge good">done' not in user.page
+    for path in ("/services/web/activity", "/activity", "/records/X-1"):
+        assert "Failed afterwards" in user.open(path)
+        assert 'badge good">Done' not in user.page
 
 
 def test_a_freeze_is_lifted_from_the_incident(fleet):
@@ -126,7 +125,7 @@ def test_a_freeze_is_lifted_from_the_incident(fleet):
     fleet.plane.administration.freeze(local_admin(), reason="audit", for_s=None, scope="service", value="web")
     fleet.crash("web", seconds=40)
     user = fleet.user("operator")
-    assert "The freeze is lifted" in user.press("Lift the freeze of service web")
+    assert "The freeze was lifted" in user.press("Lift the freeze of service web")
 
 
 def test_an_unknown_outcome_is_settled_from_the_incident(fleet):
@@ -135,15 +134,15 @@ def test_an_unknown_outcome_is_settled_from_the_incident(fleet):
     fleet.crash("web", seconds=4)
     user = fleet.user("operator")
     user.open(seed(fleet, NextStep(action=Remedy.SETTLE, label="Settle it", command="", service="web", ref="X-1")))
-    assert "X-1 is settled as succeeded" in user.press("It succeeded", reason="checked")
+    assert "was settled as succeeded" in user.press("It succeeded", reason="checked")
 
 
 @pytest.mark.parametrize(
     ("action", "kind", "ref", "shown"),
     [
-        (Remedy.PROPOSE, "restart_service", "1", "restart web#1"),
-        (Remedy.PROPOSE, "scale_service", "", "scale web to 2 replicas"),
-        (Remedy.INSPECT, "", "", "Logs of web"),
+        (Remedy.PROPOSE, "restart_service", "1", "Restart replica 1 of web?"),
+        (Remedy.PROPOSE, "scale_service", "", "Scale web to 2?"),
+        (Remedy.INSPECT, "", "", "Secrets are masked"),
     ],
 )
 def test_a_step_leads_to_its_page(fleet, action, kind, ref, shown):
@@ -159,13 +158,13 @@ def test_steps_that_no_longer_apply_are_left_out_and_a_merged_incident_leads_on(
     remedies = [Remedy.INSPECT, *(each for each in Remedy if each is not Remedy.INSPECT)]
     seed(fleet, *(NextStep(action=each, label="Do `it`", command="", service="web") for each in remedies))
     user = fleet.user()
-    assert "INC-2 was merged into this incident" in user.open(seed(fleet, merged_into=1, resolved_at=1))
+    assert "was merged into this one" in user.open(seed(fleet, merged_into=1, resolved_at=1))
     assert re.findall(r'id="step-INC-1-(\w+)', user.page) == ["inspect", "roll_back", "propose", "break_glass"]
 
 
 def test_a_stop_names_the_dependants(fleet):
     fleet.start(db={}, api={"depends_on": ["db"]}, web={"depends_on": ["api"]})
-    assert "api, web depend on it" in fleet.user().open("/propose?kind=stop_service&target=db")
+    assert "api and web depend on it" in fleet.user().open("/propose?kind=stop_service&target=db")
 
 
 def test_the_fleet_is_sorted_and_filtered_by_group(fleet):
@@ -192,8 +191,8 @@ def rejected_rollback(fleet, **options):
     fleet.write("policy.yml", json.dumps({**policy, "options": options}))
     user = fleet.user()
     user.open("/incidents/INC-1")
-    assert "Select all" not in user.follow("Review or reject it")
-    assert "shop: the rollback to 1.1 is rejected" in user.press("Reject")
+    assert "Select all" not in user.follow("Review")
+    assert "shop: the rollback to 1.1 was rejected" in user.press("Reject")
     assert user.url.path == "/incidents/INC-1"
     fleet.run(10)
     user.open("/incidents/INC-1")
@@ -203,18 +202,19 @@ def rejected_rollback(fleet, **options):
 
 def test_a_person_who_may_approve_requests_and_approves_a_rollback_in_one_press(fleet):
     user = rejected_rollback(fleet, allow_self_approval=True)
-    assert "shop: the rollback to 1.1 is granted" in user.press("Request and approve")
-    assert 'class="step"' not in user.page
-    assert user.open("/services/shop").partition("History")[2].count("by oncall1") == 2  # one for each vote
+    assert "Roll back shop to 1.1: approved" in user.press("Roll back")
+    assert 'id="step-' not in user.page
+    assert "Approved by oncall1" in user.follow("Roll back shop to 1.1: approved")
     fleet.run(10)
     assert fleet.calls()[-1] == "rollback"
 
 
 def test_without_self_approval_a_request_becomes_the_step_and_waits_for_another_person(fleet):
     user = rejected_rollback(fleet)
-    assert "Request and approve" not in user.page
+    assert "your confirmation gives it" not in user.page
     shown = user.press("Request approval", approve="yes")
     assert "The request was made, but not approved" in shown
+    shown = user.open("/incidents/INC-1")
     assert ("Approve the rollback to 1.1" in shown, "Roll back to 1.1" in shown) == (True, False)
     fleet.run(10)
     assert ("rollback" in fleet.calls(), len(fleet.pending())) == (False, 1)
@@ -223,10 +223,12 @@ def test_without_self_approval_a_request_becomes_the_step_and_waits_for_another_
 def test_the_service_page_states_each_action_and_approval_once(fleet):
     fleet.release(deploy="auto_notify", rollback="approval_required")
     user = fleet.user()
-    above, _, history = user.open("/services/shop").partition("History")
-    assert (history.lower().count("deploy of 1.2"), history.lower().count("rollback to 1.1")) == (1, 1)
-    assert ("Approve the rollback" in above, "Pending approval" in above) == (True, False)
-    assert (above.count("did not come up"), above.count("approval"), user.page.count('class="primary"')) == (1, 0, 1)
+    history = user.open("/services/shop/activity")
+    assert (history.count("Deploy shop 1.2"), history.count("Roll back shop to 1.1")) == (1, 1)
+    user.open("/services/shop")
+    shown = outside_details(user.page)
+    assert (shown.count("Approve the rollback"), "Roll back shop to 1.1?" in shown) == (1, False)
+    assert (shown.count("did not come up"), user.page.count('class="primary">Approve')) == (1, 1)
 
 
 def test_the_change_of_a_moved_tag_names_the_earlier_image():

@@ -14,7 +14,7 @@ def test_a_session_and_its_forms_survive_a_restart_and_work_on_another_port(flee
     fleet.restart()
     after = User(fleet.plane, "http://127.0.0.1:8801")
     after.http.cookies, after.page = before.http.cookies, before.page
-    assert "Frozen: nothing acts" in after.press("Freeze everything")
+    assert "Frozen: nothing acts" in after.press("Freeze")
 
 
 def test_no_secret_is_stored_and_a_flash_expires(fleet):
@@ -80,3 +80,10 @@ def test_a_host_mismatch_is_named_unless_the_origin_is_the_public_url(fleet, pub
     else:
         assert (response.status_code, response.headers["content-type"][:9]) == (403, "text/html")
         assert "came from https://ops.example, but its Host header is 127.0.0.1:8800" in user.shows(response)
+
+
+def test_a_reason_cannot_reverse_the_text_after_it(fleet):
+    fleet.start(web={})
+    user = fleet.user()
+    user.open("/freezes")
+    assert "moving\ufffdhouse" in user.press("Freeze", reason="moving\u202ehouse")

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Outcome
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
+from fleetwarden.domain.releases.versions import BACKUP_FAILED
 from fleetwarden.presentation.times import since
 from tests import registries
 from tests.app.fleet.test_block_causes import served
@@ -45,7 +45,7 @@ def test_an_update_is_found_reviewed_and_approved_in_the_console(fleet):
     user.follow("Updates")
     user.press("Check now")
     fleet.run(2)
-    assert f"Notes {SOURCE}" in user.open("/updates")
+    assert ("Notes" in user.open("/updates"), f'href="{SOURCE}"' in user.page) == (True, True)
     assert "(first → <b>2</b>)" in user.follow("Review the request")
     user.press("Approve")
     fleet.run(16)
@@ -112,6 +112,7 @@ def test_an_invalid_label_is_shown_and_withdraws_a_pending_update(fleet, monkeyp
         False,
     )
     assert notes(fleet).startswith("web gets no updates: label follow is ignored")
+    assert fleet.notices()[0].startswith("web is not updated: label follow is ignored")
 
 
 def test_a_notify_only_update_is_skipped_and_then_deployed_from_its_card(fleet):
@@ -119,14 +120,17 @@ def test_a_notify_only_update_is_skipped_and_then_deployed_from_its_card(fleet):
     new = fleet.push("1.25.5")
     fleet.run()
     assert fleet.notices()[0].endswith("fleetwarden updates deploy web")
-    assert not re.search("Deploy now|Skip this|Pause", signed_in(fleet, "viewer").open("/updates"))
+    assert not re.search("Update…|Skip(?! to)|Pause", signed_in(fleet, "viewer").open("/updates"))
     (user := signed_in(fleet, "admin")).open("/updates")
-    assert re.search("skipped web ?: admin skipped this version", user.press("Skip"))
-    user.follow("Deploy now")
-    user.press("Confirm", reason="test")
+    assert re.search("1 skipped .* admin skipped this version", user.press("Skip"))
+    assert "1 skipped" not in user.press("Undo skip")
+    fleet.run()
+    user.open("/updates")
+    user.follow("Update…")
+    user.press("Update")
     fleet.run(16)
-    assert (fleet.running(), "web first → 1.25.5 updated" in user.open("/updates")) == (new, True)
-    assert "paused Resume updates" in user.press("Pause updates")
+    assert (fleet.running(), "web first → 1.25.5 Updated by admin" in user.open("/updates")) == (new, True)
+    assert "1 paused" in user.press("Pause updates")
     assert "admin paused its updates" in user.open("/services/web")
     assert "The updates of web are resumed" in user.press("Resume updates")
 
@@ -164,7 +168,7 @@ def test_a_version_without_a_label_is_named_by_its_variable(fleet, monkeypatch):
         fleet.push(version)
         fleet.run(20)
     shown = signed_in(fleet, "viewer").open("/updates")
-    assert ("web 16.13 → 16.14 updated" in shown, "web latest (2026-01-01) → 16.13" in shown) == (True, True), shown
+    assert ("web 16.13 → 16.14 Updated" in shown, "web latest (2026-01-01) → 16.13" in shown) == (True, True), shown
 
 
 def test_a_failed_update_offers_to_pin_the_running_version(fleet):
@@ -172,7 +176,7 @@ def test_a_failed_update_offers_to_pin_the_running_version(fleet):
     fleet.push("2", broken=True)
     fleet.run(24)
     shown = signed_in(fleet, "admin").open("/updates")
-    assert ("To stay on first, pin" in shown, "first → 2 failed, undone" in shown) == (True, True), shown
+    assert ("To stay on first, pin" in shown, "first → 2 Failed, undone" in shown) == (True, True), shown
 
 
 def test_a_page_states_the_reason_for_an_approval_once(fleet, monkeypatch):
@@ -203,3 +207,15 @@ def test_a_held_update_links_to_its_help(fleet, monkeypatch):
     assert "prints the command's last output" in user.follow("Help: Failed backup")
     user.open("/help/no-such-entry")
     assert user.status == 404
+
+
+def test_an_unreachable_registry_is_one_card_and_hides_no_update(fleet):
+    fleet.start("a", "b", "c", notify_only=True)
+    fleet.push("1.25.5")
+    fleet.run()
+    fleet.plane.components.updates.choices.skip(ADMIN, "c")
+    fleet.registry.fault = lambda _: 1 / 0
+    fleet.run(12)
+    shown = signed_in(fleet, "admin").open("/updates")
+    assert (shown.count("cannot reach"), "3 services cannot be checked" in shown, "Errno" in shown) == (1, True, False)
+    assert ("a first → 1.25.5" in shown, "1 skipped" in shown) == (True, True), shown

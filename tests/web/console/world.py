@@ -21,6 +21,15 @@ def attributes(tag):
     return {name: html.unescape(value) for name, value in re.findall(r'(\w+)="([^"]*)"', tag)}
 
 
+def label_of(tag, words):
+    return attributes(tag).get("label") or text_of(words)  # its aria-label begins with its text
+
+
+def outside_details(markup):
+    """The text that shows before anybody opens a fold."""
+    return text_of(re.sub(r"<details.*?</details>", "", markup, flags=re.DOTALL))
+
+
 class User:
     def __init__(self, plane, origin=ORIGIN):
         self.http, self.page = TestClient(create_app(plane, on_shutdown=lambda: None), base_url=origin), ""
@@ -35,8 +44,8 @@ class User:
     def form(self, label):
         """The address and fields that the button with this label sends."""
         for tag, body in re.findall(r"<form([^>]*)>(.*?)</form>", self.page, re.DOTALL):
-            for button, words in re.findall(r"<button([^>]*)>(.*?)</button>", body):
-                if label in text_of(words):
+            for button, words in re.findall(r"<button([^>]*)>(.*?)</button>", body, re.DOTALL):
+                if label in label_of(button, words):
                     inputs = [attributes(each) for each in (*re.findall(r"<input[^>]*>", body), button)]
                     sent = [each for each in inputs if "name" in each and each.get("type") != "checkbox"]
                     return attributes(tag)["action"], {each["name"]: each.get("value", "") for each in sent}
@@ -47,7 +56,8 @@ class User:
         return self.shows(self.http.post(address, data=fields | typed))
 
     def follow(self, label):
-        links = [tag for tag, words in re.findall(r"<a ([^>]*)>(.*?)</a>", self.page) if label in text_of(words)]
+        links = re.findall(r"<a ([^>]*)>(.*?)</a>", self.page, re.DOTALL)
+        links = [tag for tag, words in links if label in label_of(tag, words)]
         assert links, text_of(self.page)
         return self.open(attributes(links[0])["href"])
 

@@ -41,7 +41,8 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
   # The repair of a pod that stays unready.
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
-  - {apiGroups: [""], resources: [events], verbs: [create]}
+  # The plane records its actions as Events, and incidents quote the warnings of a failing pod.
+  - {apiGroups: [""], resources: [events], verbs: [create, list]}
   {{- if $rbac.clusterWide }}
   # No pod is evicted from a cordoned node, or updated without a node for its successor.
   - {apiGroups: [""], resources: [nodes], verbs: [get, list]}

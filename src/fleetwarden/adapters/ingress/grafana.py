@@ -22,6 +22,7 @@ SOURCE: Final = "grafana"
 _OF_ALERTS = ("silenceURL", "dashboardURL", "panelURL", "valueString")
 _REASON: Final = "grafana_state_reason"
 _NOT_MEASURED: Final = frozenset({"nodata", "error"})
+_MISSING_SERIES: Final = "missingseries"
 _PHASES: Final = {"alerting": Phase.FIRING, "ok": Phase.RESOLVED}
 
 
@@ -40,13 +41,16 @@ def is_legacy(body: Mapping[str, Any]) -> bool:
 def read_unified(body: Mapping[str, Any]) -> list[FleetEvent]:
     """Return one event per alert object.
 
-    A rule that fires on no data or a query error keeps its name and gives that reason in an annotation.
+    A rule that fires on no data or a query error keeps its name and gives that reason in an annotation. So does an
+    alert that Grafana resolves because its series has vanished.
     """
     return [_unmeasured(event) for event in alertmanager.read(body, SOURCE)]
 
 
 def _unmeasured(event: FleetEvent) -> FleetEvent:
     reasons = {part.strip().lower() for part in event.annotations.get(_REASON, "").split(",")}
+    if event.resolved and _MISSING_SERIES in reasons:
+        return event.as_unheard()
     if event.phase is not Phase.FIRING or reasons.isdisjoint(_NOT_MEASURED):
         return event
     return msgspec.structs.replace(event, phase=Phase.NOTE, class_=EventClass.NONE, status="no_data")

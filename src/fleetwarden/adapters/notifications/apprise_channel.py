@@ -11,7 +11,7 @@ import json
 import logging
 import re
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, ClassVar, Self
 
@@ -21,7 +21,7 @@ from fleetwarden.adapters.notifications import pagers
 from fleetwarden.adapters.notifications.markup import renders_markup, without_markup
 from fleetwarden.adapters.notifications.posting import REJECTIONS
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.notifications.fitting import fit
+from fleetwarden.domain.notifications.fitting import fit, without_links
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Message, MessageRejected
@@ -47,6 +47,7 @@ _PRIORITIES: Mapping[str, Mapping[str, int | str]] = {  # by plugin: its values 
     "NotifyPushover": {"low": -1, "normal": 0, "high": 1},
 }
 _FOR_PROGRAMS = re.compile(r"Notify(JSON|XML|Form|MQTT|Syslog|RSyslog|SNS|IFTTT|AppriseAPI)")
+_DISCORD_SILENT, _DISCORD_NO_PREVIEWS = 4096, 4  # flags of a message
 _NTFY_BYTES_MAX = 4000  # the server turns a message of 4096 bytes into an attachment
 _TITLE_JOINT = 8  # characters that a service puts between title and body
 _REJECTED = re.compile(rf"error=(?:{'|'.join(map(str, REJECTIONS))})")
@@ -87,11 +88,11 @@ def _parse_alone(library: Any, url: str) -> tuple[dict[str, Any], Any] | None:
 
 
 class AppriseService:
-    """A target whose URL Apprise has parsed into `options` and a `plugin`. It sends one message."""
+    """A target's URL, parsed by Apprise into `options` and a `plugin`. It sends one message, unless it `logs_in`."""
 
     def __init__(self, name: str, url: str, options: dict[str, Any], plugin: Any) -> None:
         self._name = name
-        self._url = url
+        self.url = url
         self._options = options
         self._plugin = plugin
         self._service = type(plugin).__name__
@@ -130,6 +131,11 @@ class AppriseService:
         return not (self.is_pager or _FOR_PROGRAMS.fullmatch(self._service))
 
     @property
+    def logs_in(self) -> bool:
+        """Whether its first message makes a login that later ones should use, since servers allow few logins."""
+        return self._service == "NotifyMatrix"
+
+    @property
     def cannot_resolve(self) -> bool:
         return pagers.is_keyless(self._plugin)
 
@@ -141,9 +147,7 @@ class AppriseService:
         if self._service == _NTFY:
             self._plugin.click = self._plugin.click or message.link or None
         pages_ntfy = self._service == _NTFY and message.severity == CRITICAL
-        priority = "high" if pages_ntfy else message.priority
-        if priority and self._service in _PRIORITIES and not self._options.get("priority"):
-            self._plugin.priority = _PRIORITIES[self._service][priority]
+        self._set_priority("high" if pages_ntfy else message.priority)
         library = _library()
         title, body = self._fitted(without_markup(message) if renders_markup(self._plugin) else message)
         with _Listening(library) as captured:
@@ -152,9 +156,19 @@ class AppriseService:
                 title=title, body=body, body_format="text", notify_type=notify_type
             ):
                 return
-            detail = captured.detail(self._url)
+            detail = captured.detail(self.url)
         failure = MessageRejected if _REJECTED.search(detail) else Retryable
         raise failure(f"{self._name} did not accept the message{detail}")
+
+    def _set_priority(self, priority: str) -> None:
+        """Tell the service how loudly to announce the message, unless the URL does."""
+        if priority and self._service in _PRIORITIES and not self._options.get("priority"):
+            self._plugin.priority = _PRIORITIES[self._service][priority]
+        if self._service == "NotifyTelegram" and "silent" not in self._options["qsd"]:
+            self._plugin.silent = priority == "low"
+        if priority and self._service == "NotifyDiscord" and "flags" not in self._options["qsd"]:
+            is_text = self._options["qsd"].get("format") != "markdown"  # with that, the message itself is an embed
+            self._plugin.flags = _DISCORD_SILENT * (priority == "low") | _DISCORD_NO_PREVIEWS * is_text
 
     def _fitted(self, message: Message) -> tuple[str, str]:
         """The title and body, within the service's limits."""
@@ -164,18 +178,23 @@ class AppriseService:
         shared = plugin.overflow_amalgamate_title  # the title counts towards the body's limit
         title = fit(message.title, min(plugin.title_maxlen, plugin.body_maxlen // 4) if shared else plugin.title_maxlen)
         if self._service == _NTFY:
-            return title, fit(
-                message.body, _NTFY_BYTES_MAX, keep=message.action, size=lambda text: len(json.dumps(text))
-            )
+            return title, _body_within(message, _NTFY_BYTES_MAX, lambda text: len(json.dumps(text)))
         if plugin.overflow_mode == "split":
             return title, message.body
         room = plugin.body_maxlen - (self._size(title) + _TITLE_JOINT if shared and title else 0)
-        return title, fit(message.body, room, keep=message.action, size=self._size)
+        return title, _body_within(message, room, self._size)
 
     def _size(self, text: str) -> int:
         """The length in UTF-16 units, after Apprise has escaped the text for the service's format."""
         converted: str = _library().conversion.convert_between("text", self._plugin.notify_format, text)
         return len(converted.encode("utf-16-le", "replace")) // 2
+
+
+def _body_within(message: Message, limit: int, size: Callable[[str], int]) -> str:
+    """Shorten the body to the limit. A report loses its links to release notes before it loses a line."""
+    is_long_report = message.priority == "low" and size(message.body) > limit
+    body = without_links(message.body, message.action) if is_long_report else message.body
+    return fit(body, limit, keep=message.action, size=size)
 
 
 class _Listening(logging.Handler):

@@ -6,6 +6,7 @@ target.
 
 from __future__ import annotations
 
+import functools
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -14,11 +15,11 @@ from typing import Final
 from fleetwarden.adapters.notifications.apprise_channel import AppriseService
 from fleetwarden.adapters.notifications.webhook import Webhook, host_of
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.notifications.parser import Target, is_http
+from fleetwarden.domain.notifications.parser import TARGETS_MAX, Target, is_http
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.system import Notice, Notifier
 
-__all__ = ["TargetChannel", "destination", "needs_apprise"]
+__all__ = ["TargetChannel", "destination", "is_quiet", "needs_apprise"]
 
 LINE_BYTES_MAX: Final = 4096
 _CHAT_HOSTS: Final = ("hooks.slack.com", "discord.com", "discordapp.com", "chat.googleapis.com", "ntfy.sh")
@@ -34,14 +35,22 @@ class TargetChannel:
         self._folder = folder
         self._plugins = plugins
         self._made: dict[str, Notifier] = {}
+        self._sessions: dict[str, AppriseService] = {}  # by target: the service whose last message was accepted
         self._lock = threading.Lock()
+
+    def _logged_in(self, name: str, service: Webhook | AppriseService) -> Webhook | AppriseService:
+        """Return the target's session in place of this service, unless its URL has changed. A failure ends it."""
+        session = self._sessions.pop(name, None)
+        return session if session is not None and session.url == service.url else service
 
     def send(self, target: Target, message: Message) -> str | None:
         if not target.plugin:
-            service = destination(self._folder, target)
+            service = self._logged_in(target.name, destination(self._folder, target))
             if message.resolved and isinstance(service, AppriseService) and service.cannot_resolve:
                 return f"{target.name} would open a new alert for a resolve"
             service.send(message)
+            if isinstance(service, AppriseService) and service.logs_in:
+                self._sessions[target.name] = service
             return None
         with self._lock:
             if target.plugin not in self._made:
@@ -66,6 +75,24 @@ def destination(folder: Path, target: Target) -> Webhook | AppriseService:
     if not secret and (host in _CHAT_HOSTS or AppriseService.knows(url)):
         return AppriseService.of(target.name, url)
     return Webhook(target.name, url, secret)
+
+
+def is_quiet(folder: Path, target: Target) -> bool:
+    """Whether the target gets the quiet style: by its own setting, or else if it is a push, chat or mail service."""
+    if target.quiet is not None:
+        return target.quiet
+    if target.plugin or target.secret or target.secret_file:
+        return False
+    try:
+        return _is_read_by_people(_url(folder, target))
+    except Misconfigured:  # nothing can be sent there yet, and every event is kept for it
+        return False
+
+
+@functools.lru_cache(maxsize=TARGETS_MAX)
+def _is_read_by_people(url: str) -> bool:
+    service = destination(Path(), Target(name="", url=url))
+    return isinstance(service, AppriseService) and service.is_read_by_people
 
 
 def needs_apprise(folder: Path, target: Target) -> bool:

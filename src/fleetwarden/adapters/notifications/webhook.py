@@ -35,7 +35,7 @@ class Webhook:
 
     def __init__(self, name: str, url: str, secret: str) -> None:
         self._name = name
-        self._url = url
+        self.url = url
         self._key = _signing_key(name, secret) if secret else None
 
     def send(self, message: Message) -> None:
@@ -45,7 +45,7 @@ class Webhook:
         if self._key is not None:
             signature = hmac.digest(self._key, f"{message.id}.{sent_at}.".encode() + body, "sha256")
             headers["webhook-signature"] = f"v1,{base64.b64encode(signature).decode()}"
-        post(self._name, self._url, body, headers)
+        post(self._name, self.url, body, headers)
 
 
 def _signing_key(name: str, secret: str) -> bytes:

@@ -17,8 +17,8 @@ from fleetwarden.adapters.registries.listing import PAGES_MAX, VERSIONS_MAX, Tag
 from fleetwarden.adapters.registries.logins import Logins
 from fleetwarden.adapters.registries.session import RegistrySession
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.image_versions import version_variable
-from fleetwarden.domain.images import DIGEST, Reference, image_label, printable, version_label
+from fleetwarden.domain.image_versions import own_labels
+from fleetwarden.domain.images import DIGEST, Reference, printable
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
 
@@ -141,12 +141,13 @@ class RegistryClient:
                     raise
         labels = {**((config.config and config.config.labels) or {}), **labels}
         variables = (each.partition("=") for each in (config.config and config.config.env) or ())
+        own = own_labels(labels, {name: value for name, _, value in variables}, repository.name)
         return Image(
             digest=digest,
             platforms=dict(sorted(platforms.items())),
-            version=version_label(labels),
-            source=image_label(labels, "source"),
-            variable=version_variable({name: value for name, _, value in variables}, repository.name),
+            version=own.version,
+            source=own.source,
+            variable=own.variable,
             built_at=_built_at(config.created or ""),
         )
 

@@ -9,7 +9,6 @@ import ssl
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from email.utils import parsedate_to_datetime
 from pathlib import Path
 from typing import NamedTuple
 from urllib.request import parse_http_list, parse_keqv_list
@@ -18,6 +17,7 @@ import httpx2
 import msgspec
 
 from fleetwarden.adapters.registries.logins import Login, Logins
+from fleetwarden.adapters.retry_after import retry_after_s
 from fleetwarden.adapters.tls import accept_older_ca
 from fleetwarden.domain.images import HUB
 from fleetwarden.domain.redaction import redact
@@ -136,7 +136,8 @@ class RegistrySession:
         except httpx2.TimeoutException as error:
             raise RegistryError(f"{host} did not respond within {self._timeout_s:g} s") from error
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, ValueError) as error:
-            raise RegistryError(f"cannot reach {host}: {_with_remedy(redact(str(error)), self._name)}") from error
+            cause = re.sub(r"^\[Errno -?\d+\] ", "", redact(str(error)))
+            raise RegistryError(f"cannot reach {host}: {_with_remedy(cause, self._name)}") from error
         raise RegistryError(f"{self._name} redirected more than {REDIRECTS_MAX} times", status=400)
 
     def _authorization(self, repository: str) -> dict[str, str]:
@@ -179,7 +180,7 @@ class RegistrySession:
             raise RegistryError(f"access to {name} is denied (HTTP {status}), and {refused}: {remedy}", status=status)
         meaning = {404: f"{name} was not found", 429: f"{host} limits the rate of requests"}
         message = f"{meaning.get(status, f'{host} failed')} (HTTP {status})"
-        raise RegistryError(message, status=status, retry_after_s=_retry_after(reply.headers.get("retry-after", "")))
+        raise RegistryError(message, status=status, retry_after_s=retry_after_s(reply.headers, RETRY_AFTER_MAX_S))
 
 
 def _read(response: httpx2.Response, end: float) -> bytes:
@@ -215,13 +216,6 @@ def _basic(login: Login | None) -> dict[str, str]:
     if login is None:
         return {}
     return {"Authorization": f"Basic {base64.b64encode(f'{login.username}:{login.password}'.encode()).decode()}"}
-
-
-def _retry_after(value: str) -> float:
-    seconds = float(value[:12]) if re.fullmatch(r"[0-9]+", value) else 0.0
-    with suppress(ValueError, OverflowError):
-        seconds = seconds or parsedate_to_datetime(value).timestamp() - time.time()
-    return min(max(seconds, 0.0), RETRY_AFTER_MAX_S)
 
 
 def _is_loopback(host: str) -> bool:

@@ -8,12 +8,14 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import NotCalled, Retryable
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.rollouts import settling, steps
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.outcomes import outcome_of
 from fleetwarden.domain.rollouts.views import Situation
 from fleetwarden.ports.actuation import ActuationCall, Stepper
 from fleetwarden.ports.system import Clock
+from fleetwarden.wording.outputs import worded
 
 __all__ = ["run_to_end"]
 
@@ -26,7 +28,7 @@ def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s
     while True:
         left_s = call.deadline - clock.monotonic()
         if left_s <= reserve_s and rollout.steps:
-            rollout = halted(rollout, "timed_out", "the deadline of the action passed")
+            rollout = halted(rollout, "timed_out", Halted.DEADLINE_PASSED.of())
         try:
             view = replace(
                 stepper.view(call, rollout), has_volume=False, needs_volume=False
@@ -34,7 +36,7 @@ def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s
             situation = Situation(now=clock.now(), block=call.service.rollout)
             rollout, step = steps.next_step(rollout, view, situation)
             if step is None and rollout.wait is None:
-                return outcome_of(call.request, rollout, view.caveat)
+                return worded(outcome_of(call.request, rollout, view.caveat))
             if left_s <= 0:
                 doing = "a replica was being replaced" if rollout.wait is None else rollout.wait.text
                 raise NotCalled(f"the deadline passed while {doing}")

@@ -20,12 +20,15 @@ from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import Admission, AdmissionResult, Gate
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.applications import application_to_roll_back, parts_of, removed_snapshot
+from fleetwarden.controllers.state.application_reports import parts_of, reported
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.overrides import describe_pin
+from fleetwarden.controllers.state.overrides import describe_pin, effect_of_pin
+from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
+    BY_APPROVER,
+    FOR_S,
     ActionDecision,
     ActionRequest,
     Kind,
@@ -35,22 +38,30 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
-from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.images import same_repository, same_tag, with_image_id
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
-from fleetwarden.domain.reconciliation.impact import summary_of, target_of, with_impact, with_note
+from fleetwarden.domain.reconciliation.impact import (
+    summary_of,
+    target_of,
+    with_impact,
+    with_lasting_effect,
+    with_note,
+)
 from fleetwarden.domain.reconciliation.planner import PlannedAction, facts, start_count
-from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.applications import with_application
-from fleetwarden.domain.rollouts.releases import APPROVAL, History, Origin, Release, running_revisions
-from fleetwarden.domain.rollouts.revisions import AS_BEFORE
-from fleetwarden.domain.rollouts.rollback import Escalate, Restorable, Target, as_observed, checked, stable
-from fleetwarden.domain.rollouts.rollback_decision import writes_at_stake
-from fleetwarden.domain.rollouts.versions import DATA, RUN_JOB_BY_HAND, SNAPSHOT, DataChoice
+from fleetwarden.domain.releases import revisions
+from fleetwarden.domain.releases.application_release import Reported
+from fleetwarden.domain.releases.applications import application_of, with_application
+from fleetwarden.domain.releases.history import APPROVAL, History, Origin, Release, running_revisions
+from fleetwarden.domain.releases.revisions import AS_BEFORE
+from fleetwarden.domain.releases.rollback import Escalate, Restorable, Target, as_observed, checked, stable
+from fleetwarden.domain.releases.rollback_decision import writes_at_stake
+from fleetwarden.domain.releases.versions import DATA, RUN_JOB_BY_HAND, SNAPSHOT, DataChoice
 from fleetwarden.domain.sentences import listed
-from fleetwarden.domain.updates.sets import may_be_job
+from fleetwarden.domain.updates.sets import may_be_job, updates_with
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -58,6 +69,7 @@ from fleetwarden.ports.updates import ImageRegistry
 
 __all__ = ["ProposalOperations"]
 
+UPDATE = "update"  # in the params of a deploy: it begins the available update, with the whole application
 # The defaults that are computed.
 COMPLETED = {Kind.START.value: ("replicas",), Kind.ROLLBACK.value: ("version", "definition", SNAPSHOT)}
 
@@ -74,8 +86,9 @@ _OTHER_KIND: Mapping[tuple[str, str], str] = {
 class ProposalOperations:
     """Handles operator proposals.
 
-    `refusal` returns why no actuator could ever execute a request, or None. `acting` lists the substrates with
-    actuation enabled; on the others, proposals are decided and simulated.
+    `refusal` returns why no actuator could ever execute a request, or None. `update_of` returns the request that
+    begins a service's update. `acting` lists the substrates with actuation enabled; on the others, proposals are
+    decided and simulated.
     """
 
     def __init__(
@@ -87,6 +100,7 @@ class ProposalOperations:
         gate: Gate,
         refusal: Callable[[ActionRequest, Service], str | None],
         registry: ImageRegistry,
+        update_of: Callable[[str, str], ActionRequest],
         *,
         acting: frozenset[str],
     ) -> None:
@@ -97,6 +111,7 @@ class ProposalOperations:
         self._gate = gate
         self._refusal = refusal
         self._registry = registry
+        self._update_of = update_of
         self._acting = acting
 
     def propose(
@@ -123,6 +138,9 @@ class ProposalOperations:
         require(caller, Role.ADMIN if break_glass else Role.OPERATOR, service.group)
         inner = key_of(caller.person, key) if key else self._ids.new()
         if (before := self._store.read(lambda tx: tx.decisions.by_key(inner))) is not None:
+            if _is_update(kind, params):
+                _refuse_other_update(before.request, target, params, reason, break_glass)
+                return self._answer(before)
             repeated = {**_left_out(kind, params, before.request), **_without_choice(kind, params)}
             named, given = str(before.request.params.get("version")), str(params.get("version"))
             if "@" not in given and same_tag(given, named):
@@ -132,6 +150,8 @@ class ProposalOperations:
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
             return self._answer(before)
         request = self._request(caller, service, kind, params, reason, inner, break_glass)
+        for member in self._members_of(request) if kind == Kind.DEPLOY else ():
+            require(caller, Role.ADMIN if break_glass else Role.OPERATOR, member.group)
         [admission] = self._gate.admit([request], fence=None)
         return self._admitted(admission)
 
@@ -146,12 +166,14 @@ class ProposalOperations:
         ruling = self._ruling(request)
         return {
             "kind": kind,
-            "target": target,
-            "group": service.group,
+            "target": request.target,
+            "group": request.group,
             "params": dict(request.params),
             "evidence": dict(request.evidence.facts),
             "dry_run": request.dry_run,
             "held": describe_pin(request),
+            "impact": summary_of(request),
+            "lasts": request.lasting_effect,
             "key": key,
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
@@ -268,6 +290,21 @@ class ProposalOperations:
         key: str,
         break_glass: bool,
     ) -> ActionRequest:
+        if _is_update(kind, given):
+            return self._update(caller, service, str(given.get("version", "")), reason, key, break_glass)
+        return self._action(caller, service, kind, given, reason, key, break_glass)
+
+    def _action(
+        self,
+        caller: Caller,
+        service: Service,
+        kind: str,
+        given: Mapping[str, JsonValue],
+        reason: str,
+        key: str,
+        break_glass: bool,
+    ) -> ActionRequest:
+        """Return the caller's request for an action on this one service."""
         params, choice = self._completed(kind, given, service), _choice(kind, given)
         if choice is DataChoice.RESTORE and SNAPSHOT not in params:
             params = self._store.read(lambda tx: _with_snapshot(tx, service, params, named=_names_revision(given)))
@@ -286,6 +323,8 @@ class ProposalOperations:
                 code="stopped",
                 hint="propose start_service, which takes a count",
             )
+        if kind == Kind.SCALE and FOR_S in params:
+            self._store.read(lambda tx: _check_duration(tx, service))
         check_count(service, params.get("replicas"), self._configuration.current().fleet)
         seen = self._seen(service)
         need = PlannedAction(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
@@ -294,14 +333,15 @@ class ProposalOperations:
         )
         if kind == Kind.ROLLBACK and (SNAPSHOT in params or not _names_revision(given)):
             request = self._store.read(lambda tx: _as_restore(tx, request, service, seen, choice))
+            self._require_running_members(request)
         if kind == Kind.ROLLBACK and not request.application:
             if choice is not DataChoice.KEEP:
                 request = self._store.read(lambda tx: _with_kept_data(tx, request, service))
             request = self._store.read(lambda tx: _with_members_left(tx, request))
-        if kind == Kind.DEPLOY and (job := self._job_of_set(service, seen)):
-            why = (f"it does not run {job} of its set as an update does ({RUN_JOB_BY_HAND})", seen.unconfirmed)
-            request = _requiring_approval(request, "; and ".join(filter(None, why)))
+        if kind == Kind.DEPLOY:
+            request = self._as_lone_deploy(request, service, seen)
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
+        request = with_lasting_effect(request, effect_of_pin(request, service))
         if (refusal := self._refusal(request, service)) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
         if kind in (Kind.START, Kind.ROLLBACK):
@@ -313,6 +353,56 @@ class ProposalOperations:
                     f"nothing was proposed: {ruling.reason}", code="other_kind", hint=hint.format(service.name)
                 )
         return request
+
+    def _require_running_members(self, restore: ActionRequest) -> None:
+        """Refuse a restore that would wait in vain: a stopped member cannot go back, and would meet older data."""
+        application, services = application_of(restore), self._configuration.current().last_good_fleet.services
+        for name in application.names if application is not None and application.stops_for_s else ():
+            seen = self._observations.look_at(services[name]) if name in services and name != restore.target else None
+            if seen is not None and not (seen.presence is Presence.STARTED and seen.total):
+                raise Refused(
+                    f"nothing was proposed: {name} is stopped, and has to go back with {restore.target}",
+                    code="stopped",
+                    hint=f"start {name}, and then ask again",
+                )
+
+    def _update(
+        self, caller: Caller, service: Service, version: str, reason: str, key: str, break_glass: bool
+    ) -> ActionRequest:
+        """Return the caller's request for the first member of the service's application. The others then follow it."""
+        request, services = self._update_of(service.name, version), self._configuration.current().fleet.services
+        request = msgspec.structs.replace(
+            caller.author.own(request), key=key, reason=reason, holds=True, break_glass=break_glass
+        )
+        if all(caller.may(Role.APPROVER, each.group) for each in self._members_of(request)):
+            request = request.with_fact(BY_APPROVER, True)
+        if (refusal := self._refusal(request, services[request.target])) is not None:
+            raise Refused(f"nothing was proposed: {refusal}", code="not_served")
+        others = [each.name for each in self._members_of(request) if each.name != request.target]
+        return caller.attribute(with_note(request, f"it updates {listed(others)} too") if others else request)
+
+    def _members_of(self, request: ActionRequest) -> list[Service]:
+        """Return the services that a deploy moves."""
+        application, services = application_of(request), self._configuration.current().fleet.services
+        return [services[name] for name in (application.names if application else (request.target,))]
+
+    def _as_lone_deploy(self, request: ActionRequest, service: Service, seen: ObservedService) -> ActionRequest:
+        """Name what a deploy of one version leaves out: its set's job, and the other members of its application."""
+        if job := self._job_of_set(service, seen):
+            why = (f"it does not run {job} of its set as an update does ({RUN_JOB_BY_HAND})", seen.unconfirmed)
+            request = _requiring_approval(request, "; and ".join(filter(None, why)))
+        fleet, version = self._configuration.current().fleet, str(request.params.get("version", ""))
+        others = (fleet.services[name] for name in fleet.index.followers if service.follow and name != service.name)
+        last = ((each, self._observations.last_of(each.name)) for each in others)
+        behind = [
+            each.name
+            for each, its in last
+            if its and not its.job and its.version != version and updates_with(service, seen, each, its)
+        ]
+        if not behind:
+            return request
+        advice = f"an update moves them all: {command_of(Verb.DEPLOY_UPDATE, service.name)}"
+        return with_note(request, f"it leaves {listed(behind)} of its application behind ({advice})")
 
     def _job_of_set(self, service: Service, seen: ObservedService) -> str:
         """One with an image of its own. Only an update knows which of its images belongs to a version."""
@@ -352,6 +442,7 @@ class ProposalOperations:
                 "break_glass": now.request.break_glass,
                 "held": describe_pin(now.request) or None,
                 "impact": summary_of(now.request),
+                "lasts": now.request.lasting_effect,
                 "approval": None if approval is None else serializers.approval(approval),
             }
 
@@ -364,6 +455,44 @@ def _check(kind: str) -> None:
             f"{kind!r} is not a service action kind",
             hint=f"one of {', '.join(sorted(ACTUATED_KINDS))}",
         )
+
+
+def _check_duration(tx: Tx, service: Service) -> None:
+    """Raise Refused unless the end of the scale's override would do nothing but resume autoscaling."""
+    if service.scaling is None:
+        raise Refused(
+            f"nothing was proposed: {service.name} is not autoscaled, so its scale takes no duration",
+            code="not_autoscaled",
+            hint=f"leave the duration out, or run fleetwarden override set {service.name} --replicas N --for SPAN",
+        )
+    for override in tx.service_overrides.standing([service.name]):
+        if override.until is None:
+            raise Refused(
+                f"nothing was proposed: a scale with a duration would end override {override.id} of {override.by}",
+                code="overridden",
+                hint=f"leave the duration out, or first run fleetwarden override clear {service.name}",
+            )
+
+
+def _is_update(kind: str, params: Mapping[str, JsonValue]) -> bool:
+    """Whether the proposal begins a service's available update. Raises Misconfigured."""
+    if kind != Kind.DEPLOY or UPDATE not in params:
+        return False
+    if params[UPDATE] is not True or params.keys() - {UPDATE, "version"}:
+        raise Misconfigured(f"invalid params: {UPDATE} must be true, and only version may be given with it")
+    return True
+
+
+def _refuse_other_update(
+    before: ActionRequest, target: str, params: Mapping[str, JsonValue], reason: str, break_glass: bool
+) -> None:
+    """Compare a retry with the original request, whose target may be another member of the application."""
+    application = application_of(before)
+    versions = {each.name: each.version for each in application.members} if application else {}
+    version = (versions | {before.target: before.params.get("version")}).get(target)
+    is_same = version is not None and params.get("version", version) == version
+    if not is_same or (before.kind, before.reason, before.break_glass) != (Kind.DEPLOY, reason, break_glass):
+        raise other_body(before)
 
 
 def _names_revision(params: Mapping[str, JsonValue]) -> bool:
@@ -409,7 +538,7 @@ def _copy_to_restore(tx: Tx, history: History, seen: ObservedService, choice: Da
         return None
     if choice is not None:
         return copied if choice is DataChoice.RESTORE else None
-    parts = parts_of(tx, current.application, current.members).values()
+    parts = parts_of(tx, current).values()
     elsewhere = any(each.runs and each.has_failed for each in parts)
     return copied if elsewhere or not (current.verified or (current.failure is None and is_healthy(seen))) else None
 
@@ -426,12 +555,28 @@ def _as_restore(
     if current is None or copied is None or copied.snapshot != request.params.get(SNAPSHOT, ""):
         return request
     why = writes_at_stake(copied, seen.observed_at)
-    if current.application:
-        application = application_to_roll_back(tx, current)
+    if (released := reported(tx, current.application)) is not None:
+        if released.skips_snapshot(service.name) and not copied.snapshot:
+            return _without_restore(request, released, choice)
+        application = released.returning_with(service.name)
         request = with_impact(with_application(request, application), service, seen)
         others = ", ".join(each for each in application.names if each != service.name)
         why += f". It takes back {others} too" * bool(others)
     return _requiring_approval(request, why)
+
+
+def _without_restore(request: ActionRequest, application: Reported, choice: DataChoice | None) -> ActionRequest:
+    """Return a rollback that keeps the data, unless the data was asked for: its snapshot's member has gone back."""
+    if choice is not DataChoice.RESTORE:
+        return request
+    parts = ((name, each.part) for name, each in application.reports.items() if each.part)
+    owner, snapshot = next(((name, part.snapshot) for name, part in parts if part.snapshot), ("SERVICE", "ID"))
+    restore = f"fleetwarden snapshots restore {owner} {snapshot}"
+    raise Refused(
+        f"nothing was proposed: {owner} has the snapshot of this application, and has gone back without it",
+        code="no_snapshot",
+        hint=f"roll {request.target} back with --keep-data, and keep {request.target} stopped while you run: {restore}",
+    )
 
 
 def _with_kept_data(tx: Tx, request: ActionRequest, service: Service) -> ActionRequest:
@@ -461,7 +606,7 @@ def _with_members_left(tx: Tx, request: ActionRequest) -> ActionRequest:
     current = tx.releases.of(request.target).current
     if current is None or not (current.verified or APPROVAL in request.evidence.facts) or current.is_rollback:
         return request
-    parts = parts_of(tx, current.application, current.members)
+    parts = parts_of(tx, current)
     left = [name for name, each in parts.items() if each.runs and name != request.target]
     note = f"it goes back without {listed(left)} of the same release" + " if that passes first" * (not current.verified)
     return with_note(request, note) if left else request

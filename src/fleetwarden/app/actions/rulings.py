@@ -18,7 +18,7 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Verdict
-from fleetwarden.domain.errors import Conflict, Misconfigured, Refused, Retryable
+from fleetwarden.domain.errors import Conflict, Misconfigured, Refused, Retryable, StoreUnavailable
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, plain
 from fleetwarden.domain.policy.explain import Explained
@@ -69,6 +69,8 @@ class RulingExplainer:
         seen = {name: found for name in names if (found := self._observations.look_at(fleet[name])) is not None}
         try:
             request = self._as_proposed(asked, fields.get("params") or {}, service, seen.get(target))
+        except StoreUnavailable:  # says nothing about the request
+            raise
         except (Refused, Conflict, Retryable) as error:
             refusal = self._explained(asked, None, {})
             refusal["verdict"], refusal["code"], refusal["reason"] = Verdict.DENY.value, "refused", error.message

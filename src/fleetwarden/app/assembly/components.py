@@ -50,7 +50,7 @@ class Components:
         self.gates = RolloutGates(parts, self.external.desk)
         self.suggestions = SuggestionOperations(parts)
         self.incidents = Incidents(parts)
-        self.updates = Updates(parts)
+        self.updates = Updates(parts, self.quarantining)
         self.notifications = Notifications(parts)
         self.monitoring = SelfMonitoring(parts, self.notifications)
         self.all: Sequence[Component] = (

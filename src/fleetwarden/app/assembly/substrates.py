@@ -16,16 +16,19 @@ from fleetwarden.adapters.deadlines import DeadlineEvidence
 from fleetwarden.app.plugins.injection import injected
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.settings import Settings
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.ports.actuation import FleetActuator, Stepper
-from fleetwarden.ports.evidence import EvidenceSource
+from fleetwarden.ports.evidence import EvidenceSource, LogReader
 from fleetwarden.ports.substrates import (
     ChangeWatcher,
     ImageChange,
     ImageKeeper,
     ImagePlanner,
     PortProber,
+    RevisionReader,
     SnapshotKeeper,
     Substrate,
     SubstrateContext,
@@ -107,6 +110,15 @@ class Substrates:
     def snapshot_keeper(self, service: Service) -> SnapshotKeeper | None:
         substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None
         return substrate if isinstance(substrate, SnapshotKeeper) and substrate.keeps_snapshots(service) else None
+
+    def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
+        """See `RevisionReader`."""
+        substrate: object = self._open.get(service.substrate)
+        return substrate.settings_of(service, revisions) if isinstance(substrate, RevisionReader) else {}
+
+    def log_reader(self, service: Service) -> LogReader | None:
+        substrate: object = self._open.get(service.substrate)
+        return substrate if isinstance(substrate, LogReader) else None
 
     def expired_images(self, service: Service) -> Iterator[ImageChange]:
         substrate: object = self._open[service.substrate] if service.substrate in self.actuators else None

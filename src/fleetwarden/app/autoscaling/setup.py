@@ -147,10 +147,12 @@ class Autoscaling:
         stopping: Callable[[], bool],
         took_s: Callable[[str], float],
         assigned: Callable[[], LeaseFence | None] | None = None,
+        evaluated: Callable[[], None] = lambda: None,
     ) -> Sequence[Subscription]:
         """Return the periodic passes, or none unless FLEET_AUTOSCALER is on.
 
-        `took_s` gives a pass's last duration, and `assigned` the fence of this plane's shards.
+        `took_s` gives a pass's last duration, and `assigned` the fence of this plane's shards. `evaluated` is called
+        after each evaluation.
         """
         if not self.settings.fleet_autoscaler:
             return ()
@@ -158,7 +160,9 @@ class Autoscaling:
         def tick(fence: LeaseFence | None) -> AutoscaleEvaluation:
             assert fence is not None
             self.autoscaler.paused = stopping()
-            return self.autoscaler.run(fence)
+            evaluation = self.autoscaler.run(fence)
+            evaluated()
+            return evaluation
 
         interval = self.settings.fleet_autoscaler_interval
         return (

@@ -26,6 +26,7 @@ from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.adapters.signal_sources.wall_clock import WallClockProvider
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.signals.gauges import QueueGauges
+from fleetwarden.controllers.signals.outages import SourceOutages
 from fleetwarden.controllers.signals.pushed import PushedSignals
 from fleetwarden.controllers.signals.queried import QueriedSamples
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
@@ -68,6 +69,7 @@ class DefinedSignals:
         self._store = store
         self._resume: dict[str, str] = {}
         self._rejections: Counter[tuple[str, str]] = Counter()
+        self._outages = SourceOutages(time.monotonic)
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
         """See ScalingSignalProvider. Raises Retryable only if every queried source failed."""
@@ -122,6 +124,10 @@ class DefinedSignals:
         with self._lock:
             return self._rejections.copy()
 
+    def is_prometheus_down(self) -> bool:
+        """Whether the plane's queries to a Prometheus server keep failing."""
+        return self._outages.any_down()
+
     def _read_servers(
         self, servers: Sequence[tuple[BatchedSource[Any], Mapping[Pair, Definition]]], caps: SignalCaps
     ) -> list[tuple[dict[Pair, Reading], str]]:
@@ -135,6 +141,9 @@ class DefinedSignals:
         )
         with self._lock:
             self._rejections += rejections
+            for (source, _), (_, failure) in zip(servers, results, strict=True):
+                if isinstance(source, PrometheusSource):
+                    self._outages.record(source.name, failed=bool(failure))
         return results
 
     def _read_pushed(self, pairs: Mapping[Pair, Definition]) -> tuple[dict[Pair, Reading], str]:
@@ -168,6 +177,7 @@ class DefinedSignals:
         with self._lock:
             if self._digest != document.digest:
                 old, self._known, self._digest = list(self._known.values()), {}, document.digest
+                self._outages = SourceOutages(time.monotonic)
                 for source in old:
                     source.close()
             if name not in self._known:
@@ -200,6 +210,10 @@ class SignalSources:
     def poll(self, pairs: Sequence[Pair]) -> Mapping[Pair, Reading]:
         """See `DefinedSignals.poll`. An injected provider is not polled."""
         return self.provider.poll(pairs) if pairs and isinstance(self.provider, DefinedSignals) else {}
+
+    def is_prometheus_down(self) -> bool:
+        """See `DefinedSignals.is_prometheus_down`. Nothing is known of an injected provider's sources."""
+        return isinstance(self.provider, DefinedSignals) and self.provider.is_prometheus_down()
 
     def declared(self, service: str, signal: str) -> Definition | None:
         """Return the signal's definition for this service, or None."""

@@ -133,6 +133,8 @@ def notify_warnings(document: NotifyDocument, folder: Path, fleet: Fleet) -> lis
         found.append(f"{NOTIFY}  {problem}")
     for name, target in document.targets.items():
         found += [f"{NOTIFY}:{target.line}  target {name}: there is no file {file}" for file in _absent(target, folder)]
+        if target.has_repeats:
+            found.append(f"{NOTIFY}:{target.line}  target {name}: repeats no longer has an effect: remove it")
         if target.plugin and target.plugin not in discovery.installed(discovery.NOTIFIERS):
             found.append(f"{NOTIFY}:{target.line}  target {name}: no notifier {target.plugin!r} is installed")
     return found

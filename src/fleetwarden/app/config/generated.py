@@ -5,14 +5,16 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from fleetwarden.adapters.files.yaml_tree import parse
+from fleetwarden.adapters.notifications.channel import is_quiet
 from fleetwarden.app.config.discover import opt_in_providers
-from fleetwarden.app.config.notify_variable import is_read_by_people, notify_targets
+from fleetwarden.app.config.notify_variable import notify_targets
 from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.notifications.parser import SEVERITIES
+from fleetwarden.domain.notifications.parser import SEVERITIES, Target
 from fleetwarden.domain.parsing.spellings import unquoted
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
@@ -24,8 +26,8 @@ _TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, 
 _ALL = "blast_radius: {max_targets: 500, window_s: 1h}"
 
 
-def generate(source: str, settings: Settings, environment: Mapping[str, str], *, quiet: bool = False) -> dict[str, str]:
-    """The text of each file, by its name. `quiet` is the default of FLEET_NOTIFY_QUIET. Raises Misconfigured."""
+def generate(source: str, settings: Settings, environment: Mapping[str, str]) -> dict[str, str]:
+    """The text of each file, by its name. Raises Misconfigured."""
     known = opt_in_providers()
     if (provider := known.get(source)) is None:
         hint = f"for another source, write files: fleetwarden init --from {source}"
@@ -36,9 +38,7 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str], *,
             raise Misconfigured(f"{variable} does not apply to {source}", hint="remove it")
     carried = CarriedOver(settings, environment)
     urls = notify_targets(settings).urls
-    if "fleet_notify_quiet" in settings.model_fields_set:
-        quiet = settings.fleet_notify_quiet
-    notify = _notify(urls, settings, quiet=quiet)
+    notify = _notify(urls, settings)
     return {
         "fleet.yml": _registry(source, flags, settings, carried),
         "policy.yml": _policy(settings, carried, time_zone(environment)),
@@ -54,21 +54,19 @@ def time_zone(environment: Mapping[str, str]) -> str:
 
 def _optional_flags(settings: Settings) -> dict[str, tuple[str, bool]]:
     """Return the selector's flags that a variable has to switch on, each with that variable and its value."""
-    return {
-        "trust_clone": ("FLEET_TRUST_CLONE", settings.fleet_trust_clone),
-        "write_tag": ("FLEET_WRITE_TAGS", settings.fleet_write_tags),
-    }
+    return {"trust_clone": ("FLEET_TRUST_CLONE", settings.fleet_trust_clone)}
 
 
-def _notify(urls: Mapping[str, str], settings: Settings, *, quiet: bool) -> str:
-    if settings.fleet_report_at and not quiet:
-        hint = "set FLEET_NOTIFY_QUIET=true, or remove it"
+def _notify(urls: Mapping[str, str], settings: Settings) -> str:
+    if settings.fleet_report_at and not settings.fleet_notify_quiet:
+        hint = "remove it, or FLEET_NOTIFY_QUIET=false"
         raise Misconfigured("FLEET_REPORT_AT is the time of the quiet style's report", hint=hint)
-    quiet_style = f'quiet: true, report_at: "{settings.fleet_report_at}"' if settings.fleet_report_at else "quiet: true"
     targets = ""
     for name, url in urls.items():
-        style = quiet_style if quiet and is_read_by_people(url) else "repeats: false"
-        targets += f"  {name}: {{url_file: {name}.url, {style}}}\n"
+        style = "" if settings.fleet_notify_quiet else ", quiet: false"
+        if settings.fleet_report_at and is_quiet(Path(), Target(name=name, url=url)):
+            style = f', report_at: "{settings.fleet_report_at}"'
+        targets += f"  {name}: {{url_file: {name}.url{style}}}\n"
     severities = SEVERITIES[: SEVERITIES.index(settings.fleet_notify_level) + 1]
     selection = "" if severities == SEVERITIES else f"severity: [{', '.join(severities)}], "
     return f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{{selection}to: [{', '.join(urls)}]}}\n"
@@ -84,7 +82,7 @@ def _registry(source: str, flags: Sequence[str], settings: Settings, carried: Ca
         *(f"{key}: {json.dumps(value)}" for key, value in carried.narrowing.items()),
     ]
     switched_off = {flag for flag, (_, is_set) in _optional_flags(settings).items() if not is_set}
-    lines += [f"{flag}: {json.dumps(flag not in switched_off)}" for flag in flags]
+    lines += [f"{flag}: {json.dumps(flag not in switched_off)}" for flag in flags if flag != "write_tag"]
     return "version: 1\n\ndiscover:\n  - " + "\n    ".join(lines) + "\n"
 
 

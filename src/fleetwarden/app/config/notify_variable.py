@@ -6,7 +6,6 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from fleetwarden.adapters.notifications.apprise_channel import AppriseService
 from fleetwarden.adapters.notifications.channel import destination
 from fleetwarden.adapters.notifications.shoutrrr import Untranslatable, translate
 from fleetwarden.app.settings import Settings
@@ -14,7 +13,7 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.parsing.spellings import as_urls
 
-__all__ = ["NotifyTargets", "is_read_by_people", "notify_targets"]
+__all__ = ["NotifyTargets", "notify_targets"]
 
 _SCHEME = re.compile(r"[A-Za-z][\w+.-]*://")
 
@@ -51,9 +50,3 @@ def notify_targets(settings: Settings) -> NotifyTargets:
         targets.urls[f"notify-{number}"] = url
         targets.warnings.extend(f"{entry}: {note}" for note in notes)
     return targets
-
-
-def is_read_by_people(url: str) -> bool:
-    """Whether a usable URL is that of a push, chat or mail service, and not of a webhook or a pager."""
-    service = destination(Path(), Target(name="FLEET_NOTIFY", url=url))
-    return isinstance(service, AppriseService) and service.is_read_by_people

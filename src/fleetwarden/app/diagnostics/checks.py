@@ -27,7 +27,7 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, s
 from fleetwarden.domain.lifecycles import FaultState, OutboxState, WorkState
 from fleetwarden.domain.policy.freezes import lift_command
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.names import short
+from fleetwarden.domain.releases.names import short
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.timekeeper import Timekeeper, timekeeper_of

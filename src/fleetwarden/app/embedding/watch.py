@@ -11,9 +11,9 @@ from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
 from fleetwarden.controllers.watches.watcher import CADENCE
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
+from fleetwarden.domain.releases import versions
 from fleetwarden.domain.specs.watch import WatchBlock
+from fleetwarden.domain.watches.watch import DeployWatch, OnFail
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
 

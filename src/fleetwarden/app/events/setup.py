@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fleetwarden.adapters.files.reloading import EventsFile
+from fleetwarden.adapters.ingress import alertmanager
 from fleetwarden.adapters.ingress.polling import PolledSources
+from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.context import Component, ComponentContext
+from fleetwarden.app.events.dismissal import AlertDismissal
 from fleetwarden.app.events.operations import EventOperations
 from fleetwarden.controllers.events.matching import EventMatcher, with_open_identity
 from fleetwarden.controllers.events.queue import IngestQueue
@@ -15,6 +18,7 @@ from fleetwarden.controllers.events.resync import EventResync
 from fleetwarden.controllers.events.retention import CADENCE as KEEPING
 from fleetwarden.controllers.events.retention import EventRetention
 from fleetwarden.controllers.runtime.scheduler import Subscription
+from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Tx
@@ -32,10 +36,10 @@ class EventIntake(Component):
         self.parts = parts
         settings = parts.settings
         self.file = EventsFile(settings.config_dir)
-        placing = EventMatcher(parts.configuration)
+        self._matcher = EventMatcher(parts.configuration)
         self.admission = IngestQueue(
             parts.store,
-            lambda events: [with_open_identity(parts.store, event) for event in placing.placed(events)],
+            self._placed,
             self._taken,
             waiting_max=settings.fleet_events_waiting_max,
         )
@@ -46,6 +50,7 @@ class EventIntake(Component):
             settings.config_dir,
             body_bytes_max=settings.fleet_events_body_bytes_max,
         )
+        self.dismissal = AlertDismissal(CommandGate(parts.store, parts.configuration))
         self.healing = EventResync(
             parts.clock, parts.store, PolledSources(self.file.current, settings.config_dir), self.admission
         )
@@ -67,6 +72,14 @@ class EventIntake(Component):
 
     def warnings(self) -> list[str]:
         return self.healing.warnings()
+
+    def _placed(self, events: Sequence[FleetEvent]) -> list[FleetEvent]:
+        """Return the events as they are stored: with their services, and without resolutions that may be expiries."""
+        placed = [with_open_identity(self.parts.store, event) for event in self._matcher.placed(events)]
+        if not self.parts.is_prometheus_down():
+            return placed
+        # Alertmanager reports an alert as resolved once Prometheus has stopped renewing it.
+        return [each.as_unheard() if each.resolved and each.source == alertmanager.SOURCE else each for each in placed]
 
     def _taken(self, tx: Tx, receipts: Sequence[Receipt]) -> None:
         """After the commit, wake the worker and trigger a check of the services reported down."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.concerns import further_concerns
 from fleetwarden.app.fleet.status import FleetViews
 from fleetwarden.app.ledger.rule_texts import rule_text
 from fleetwarden.app.responses import core
@@ -19,6 +20,7 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.policy.authors import author_named_in
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES
 from fleetwarden.domain.policy.engine import DEFAULTS, Ruling
@@ -26,9 +28,10 @@ from fleetwarden.domain.reconciliation.impact import summary_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
 from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.specs.scaling import PolicyType, Rules, ScalingBlock, Select, Step
-from fleetwarden.domain.updates.model import RETRY, Update, UpdateState
+from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.wording.outputs import observed_detail, purpose_of
 
 __all__ = ["Explainer"]
 
@@ -46,11 +49,7 @@ class Explainer:
         """Explain a service's status. Raises NotFound."""
         require(caller, Role.VIEWER)
         item = self._fleet.service(caller, name)
-        files = self._configuration.current()
-        fleet = self._store.read(lambda tx: effective_configuration(tx, files, [name])).last_good_fleet
-        service = fleet.services.get(name)
-        if service is None:
-            raise NotFound(f"no service {name!r} in the registry")
+        service = self._service(name)
         now, last = self._store.read(lambda tx: (tx.now(), tx.decisions.latest_by_target([name]).get(name)))
         update = self._store.read(lambda tx: tx.updates.all().get(name)) if service.follow else None
         related = self._reconciler.related([name])
@@ -65,6 +64,8 @@ class Explainer:
             "service": name,
             "at": item["at"],
             "status": item["status"],
+            "availability": item["availability"],
+            "alerts": item["alerts"],
             "desired": item["desired"],
             "observed": item["observed"],
             "instances": item["instances"],
@@ -85,6 +86,7 @@ class Explainer:
             "approval": item["approval"],
             "overrides": item["overrides"],
             "foreign": item["foreign"],
+            "concerns": self._store.read(lambda tx: further_concerns(tx, name)),
             "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")]), *_of_updates(service, update)],
         }
         if request is None or ruling is None:
@@ -98,7 +100,7 @@ class Explainer:
             "proposed": {
                 "kind": str(request.kind),
                 "params": dict(request.params),
-                "reason": request.reason,
+                "reason": purpose_of(request),
                 "impact": summary_of(request),
             },
             "decision": self._decision_with_rule(decision or last),
@@ -111,6 +113,15 @@ class Explainer:
             "limits": _limits(ruling),
             "would_change_if": [*off, *explanation["would_change_if"]],
         }
+
+    def _service(self, name: str) -> Service:
+        """Return the service with its overrides. Raises NotFound."""
+        files = self._configuration.current()
+        fleet = self._store.read(lambda tx: effective_configuration(tx, files, [name])).last_good_fleet
+        service = fleet.services.get(name)
+        if service is None:
+            raise NotFound(f"no service {name!r} in the registry")
+        return service
 
     def _rules(self, request: ActionRequest | None, ruling: Ruling | None) -> list[JsonValue]:
         """The rules in force that match the request or a kind that it implies, and why each wins or loses."""
@@ -153,9 +164,8 @@ def _of_updates(service: Service, update: Update | None) -> list[str]:
         return [f"{service.name}{effect}: {problem}" for problem in service.invalid_labels]
     subject = f"is not updated to {update.available}" if update.available else "is not updated"
     until = f" before {at}" if (at := rfc3339(update.until)) and at not in update.reason else ""
-    return [
-        prose(f"{service.name} {subject}{until}: {update.reason}", f"to retry: {RETRY}" * (update.command == RETRY))
-    ]
+    retry = f"to retry: {update.command}" if update.verb is Verb.CHECK_UPDATES else ""
+    return [prose(f"{service.name} {subject}{until}: {update.reason}", retry)]
 
 
 def _only_known_to_a_pass(item: core.Service) -> bool:
@@ -178,7 +188,7 @@ def _without_ruling(
     if isinstance(need, PlannedAction):
         return explanation
     scaled = item["scaling"] is not None
-    reason = item["reason"] if scaled else need.reason
+    reason = item["reason"] if scaled or item["availability"].has_symptoms else need.reason
     return {
         **explanation,
         "reason": f"{need.reason}; the reconciler is off, so it is only observed" if observed_only else reason,
@@ -197,7 +207,7 @@ def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list
                 "ready": seen.ready,
                 "existing": seen.existing,
                 "total": seen.total,
-                "detail": seen.detail,
+                "detail": observed_detail(seen),
                 "seen_by": seen.source,
                 "observed_at": rfc3339(seen.observed_at),
                 "since": rfc3339(seen.since),

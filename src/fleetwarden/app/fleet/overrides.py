@@ -32,6 +32,7 @@ from fleetwarden.domain.policy.commands import (
     clear_commands,
     override_commands,
 )
+from fleetwarden.domain.policy.validation import OVERRIDE_MAX_S
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignState, Override
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
@@ -39,7 +40,6 @@ from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["OverrideOperations", "change_view", "notes", "override_view"]
 
-FOR_MAX_S = 366 * 86_400
 REASON_MAX = 500  # shown wherever the override is
 
 
@@ -291,7 +291,7 @@ def _checked(
         raise Misconfigured(f"{replicas} replicas of {name} are out of range", hint=f"0 to {replicas_max}")
     if state is not None and state not in tuple(DesiredState):
         raise Misconfigured(f"{state!r} is not a valid desired state", hint="running or stopped")
-    if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
+    if for_s is not None and not 1 <= for_s <= OVERRIDE_MAX_S:
         raise Misconfigured(f"an override for {for_s} s is out of range", hint="1 second to 366 days")
     if not reason.strip():
         raise Misconfigured("an override needs a reason", hint="it is shown with the override")

@@ -17,9 +17,11 @@ import msgspec
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.autoscaling.status import ScalingViews
+from fleetwarden.app.concerns import further_concerns
 from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.app.fleet.health_warnings import health_warnings
+from fleetwarden.app.fleet.symptoms import add_symptoms, shown_status
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
 from fleetwarden.controllers.cluster.publisher import CADENCE as HOST_OBSERVER
@@ -32,8 +34,10 @@ from fleetwarden.controllers.reconciler.controller import Reconciler, ReconcileS
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.names import version_names
+from fleetwarden.controllers.state.symptoms import symptoms_of
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
 from fleetwarden.domain.availability.judgement import judge
+from fleetwarden.domain.availability.symptoms import NO_SYMPTOMS, Symptoms
 from fleetwarden.domain.errors import Misconfigured, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
@@ -43,12 +47,13 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.reconciliation.ownership import writer_conflict
 from fleetwarden.domain.reconciliation.planner import NoAction, converge
-from fleetwarden.domain.rollouts.names import Names
-from fleetwarden.domain.rollouts.revisions import as_rebuilt
-from fleetwarden.domain.rollouts.summary import summary
+from fleetwarden.domain.releases.names import Names
+from fleetwarden.domain.releases.revisions import as_rebuilt
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
+from fleetwarden.wording.outputs import observed_detail
+from fleetwarden.wording.progress import summary
 
 __all__ = ["FleetViews", "PlaneFacts"]
 
@@ -93,8 +98,11 @@ class PlaneFacts:
 class _Rows:
     """Stored state of all services from one read transaction, and the FREEZE file found just before it."""
 
-    def __init__(self, tx: Tx, services: Mapping[str, Service], freeze_file: str) -> None:
+    def __init__(
+        self, tx: Tx, services: Mapping[str, Service], freeze_file: str, symptoms: Mapping[str, Symptoms]
+    ) -> None:
         names = list(services)
+        self.symptoms = symptoms
         self.version_names = version_names(
             tx, [name for name in names if services[name].capabilities.runs_images], present=True
         )
@@ -112,6 +120,7 @@ class _Rows:
         self.intents = tx.intents.latest_of(names)
         self.active = tx.freezes.active()
         self.storms = known_storms(tx)
+        self.concerns = further_concerns(tx)
         self.freezes = [serializers.freeze(freeze) for freeze in self.active]
         opened = tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         self.open = {record.request.target: record for record in opened}
@@ -230,6 +239,15 @@ class FleetViews:
         """Whether the registry has a service of this name."""
         return name in self._configuration.current().last_good_fleet.services
 
+    def declaration(self, name: str) -> Service | None:
+        """The service as its files declare it, without overrides."""
+        return self._configuration.current().last_good_fleet.services.get(name)
+
+    def names(self, caller: Caller) -> Sequence[str]:
+        """The names of all services, sorted."""
+        require(caller, Role.VIEWER)
+        return self._index().names
+
     def applications(self, caller: Caller) -> set[str]:
         """Return the applications that have several services."""
         require(caller, Role.VIEWER)
@@ -279,9 +297,12 @@ class FleetViews:
         def read(tx: Tx) -> tuple[dict[str, Service], _Rows]:
             fleet = effective_configuration(tx, files, names).last_good_fleet.services
             services = {name: fleet[name] for name in (sorted(fleet) if names is None else names) if name in fleet}
-            return services, _Rows(tx, services, file)
+            return services, _Rows(tx, services, file, self._symptoms(tx, list(services)))
 
         return self._store.read(read)
+
+    def _symptoms(self, tx: Tx, names: Sequence[str]) -> Mapping[str, Symptoms]:
+        return symptoms_of(tx, names, lambda name: self.seen(name, tx.now())) if names else {}
 
     def _service(self, service: Service, rows: _Rows) -> core.Service:
         seen = self.seen(service.name, rows.now)
@@ -289,7 +310,8 @@ class FleetViews:
         reconcile_status = self._reconcile_status(service, seen)
         opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
         waiting = _foremost(approvals, reconcile_status)
-        status = ServiceStatus.UNKNOWN if seen is None else seen.status
+        symptoms = rows.symptoms.get(service.name, NO_SYMPTOMS)
+        availability = judge(service, seen, symptoms)
         reason = _reason(reconcile_status, self.facts.reconciler_on)
         item: core.Service = {
             "id": service.name,
@@ -303,13 +325,14 @@ class FleetViews:
             "controller_mode": service.controller_mode if service.scaling or service.delegated_to else "static",
             "desired": {
                 "state": service.desired,
-                "replicas": seen.total if service.count_as_found and seen is not None else service.replicas,
+                "replicas": _desired_count(service, seen),
                 "version": service.version or None,
                 "source": service.source,
             },
             "observed": _observed(seen),
-            "status": status,
-            "availability": judge(service, seen),
+            "status": shown_status(ServiceStatus.UNKNOWN if seen is None else seen.status, availability),
+            "availability": availability,
+            "alerts": [],
             "ready": 0 if seen is None else seen.ready,
             "instances": [] if seen is None else [serializers.instance(instance) for instance in seen.instances],
             "last_decision": None if decision is None else serializers.decision(decision),
@@ -341,12 +364,8 @@ class FleetViews:
         if (rollout := rows.rollouts.get(service.name)) is not None:
             replaced = item["reason_code"] in _EXPLAINED_BY_ROLLOUT and item["reason"] == reason
             item["reason"] = summary(rollout) if replaced else f"{item['reason']}; {summary(rollout)}"
-        if as_rebuilt(service, seen).quarantined and service.quarantined not in item["reason"]:
-            item["notes"].append(f"{service.name}: {service.quarantined}")
-        if seen is not None and seen.warning:
-            item["notes"].append(f"{service.name}: {seen.warning}")
-        if seen is not None and (conflict := writer_conflict(service, seen.scalers)):
-            item["notes"].append(f"{service.name}: {conflict}")
+        add_symptoms(item, symptoms)
+        item["notes"] += _warnings_of(service, seen, item["reason"])
         item["notes"] += _also_waiting(service, [approval for approval in approvals if approval is not waiting])
         return item
 
@@ -422,6 +441,7 @@ class FleetViews:
         services = self._configuration.current().last_good_fleet.services
         now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.standing()))
         desired = {override.service: override.state for override in overrides}
+        symptoms = self._store.read(lambda tx: self._symptoms(tx, list(services)))
         oldest, last = now - self._age_max, self._observations.last()
         by_state: dict[str, list[str]] = {name: [] for name in STATES}
         for name in self._index(services).names:
@@ -433,8 +453,10 @@ class FleetViews:
                 or seen.presence is Presence.STOPPED_BY_OTHER
             ):
                 by_state["stopped"].append(name)
+            elif name in symptoms:
+                by_state[shown_status(seen.status, judge(services[name], seen, symptoms[name]))].append(name)
             else:
-                by_state[seen.status].append(name)
+                by_state[_counted_as(seen)].append(name)
         names = [*chain(*(members for key, members in by_state.items() if state in ("", key)))]
         if words := search.casefold().split():
             texts = self._index(services).texts
@@ -490,6 +512,7 @@ class FleetViews:
             "health": HealthStatus.UNAVAILABLE if stale else health.status,
             "policy": self._policy(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
+            "concerns": rows.concerns,
             "controllers": {name: self._tick(state) for name, state in self._ticks.items()},
             "shards": None if shards is None else {"count": shards.count, "planes": shards.placement()},
             "config_dir": self.facts.config_dir,
@@ -599,6 +622,13 @@ class FleetViews:
         return msgspec.structs.replace(evidence, status=status, dependencies={**evidence.dependencies, LOGS: logs})
 
 
+def _counted_as(seen: ObservedService) -> str:
+    """A service without a ready replica is not counted as up: it is still starting, or scaled to zero."""
+    if seen.status is ServiceStatus.UP and not seen.ready:
+        return "degraded" if seen.total else "stopped"
+    return seen.status
+
+
 def _pending(tx: Tx) -> Sequence[ActionApproval]:
     return tx.approvals.in_state(ApprovalState.PENDING)
 
@@ -672,6 +702,16 @@ def _freezes_of(service: Service, rows: _Rows) -> list[core.Freeze]:
     return [*views, serializers.freeze_file(rows.freeze_file)] if rows.freeze_file else views
 
 
+def _warnings_of(service: Service, seen: ObservedService | None, reason: str) -> list[str]:
+    """Return the notes on a quarantine that `reason` leaves out, and on the problems that the observation shows."""
+    warnings = []
+    if as_rebuilt(service, seen).quarantined and service.quarantined not in reason:
+        warnings.append(service.quarantined)
+    if seen is not None:
+        warnings += filter(None, (seen.warning, writer_conflict(service, seen.scalers)))
+    return [f"{service.name}: {warning}" for warning in warnings]
+
+
 def _observed(seen: ObservedService | None) -> core.Observed | None:
     if seen is None:
         return None
@@ -685,7 +725,7 @@ def _observed(seen: ObservedService | None) -> core.Observed | None:
         "observed_at": rfc3339(seen.observed_at),
         "since": rfc3339(seen.since),
         "source": seen.source,
-        "detail": seen.detail,
+        "detail": observed_detail(seen),
         "uid": seen.uid or None,
         "resource_version": seen.precondition or None,
     }
@@ -695,3 +735,11 @@ def _reason(status: ReconcileStatus | None, reconciler_on: bool) -> str:
     if status is not None:
         return status.reason
     return "no pass has evaluated it yet" if reconciler_on else "the reconciler is off"
+
+
+def _desired_count(service: Service, seen: ObservedService | None) -> int:
+    """An adopted workload has the count that it was found with, until a file, an override or a scale sets one."""
+    never_scaled = service.replicas_unmanaged and service.count_wish is None and service.declared_replicas is None
+    if seen is None or not (service.count_as_found or never_scaled):
+        return service.replicas
+    return seen.total if service.scaling is None else max(seen.total, service.scaling.min)

@@ -2,14 +2,15 @@
 
 A value is recorded when it changes, and repeated every six hours, so an idle fleet causes almost no writes. Counts are
 recorded by the plane that reconciles the service, and signals by the one that scales it. Samples are buffered, and
-appended to the store as at most one row per service in five minutes. Long-term history belongs in Prometheus.
+appended to the store as at most one row per service in five minutes. Of a signal, the peak and the last value of each
+30 s are kept. Long-term history belongs in Prometheus.
 """
 
 from __future__ import annotations
 
 import math
 from collections import OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from threading import Lock
@@ -45,9 +46,10 @@ Values = dict[str, float | None]
 
 @dataclass(slots=True)
 class _Track:
-    """One service's latest sample of each series, and the samples that are not stored yet."""
+    """One service's latest sample of each series, each signal's peak since then, and what is not stored yet."""
 
     last: dict[str, Sample] = field(default_factory=dict)
+    peaks: dict[str, Sample] = field(default_factory=dict)
     buffered: deque[tuple[str, Sample]] = field(default_factory=lambda: deque(maxlen=BUFFERED_MAX))
     stored_at: float = -math.inf
 
@@ -55,8 +57,14 @@ class _Track:
         self.last = {series: sample for series, sample in self.last.items() if series in values}
         for series, value in values.items():
             at, before = self.last.get(series, (-math.inf, None))
-            changed = value != before and (series in COUNTS or now - at >= SIGNAL_EVERY_S)
-            if changed or (value is not None and now - at >= REPEAT_S):
+            if series not in COUNTS and now - at < SIGNAL_EVERY_S:
+                highest = self.peaks.get(series, (at, before))[1]
+                if value is not None and (highest is None or value > highest):
+                    self.peaks[series] = now, value
+                continue
+            if (peak := self.peaks.pop(series, None)) is not None:
+                self.buffered.append((series, peak))
+            if peak or value != before or (value is not None and now - at >= REPEAT_S):
                 self.last[series] = now, value
                 self.buffered.append((series, (now, value)))
 
@@ -93,13 +101,21 @@ class Trends:
         if self._clock.monotonic() - self._flushed_at >= FLUSH_EVERY_S:
             self._flush(SEGMENT_S)
 
+    def sample_load(self) -> None:
+        """Sample the autoscaled services. Called after each evaluation, so that no load that decides is missed."""
+        services, now = self._configuration.current().last_good_fleet.services, self._now()
+        with self._lock:
+            for name, track in self._tracks.items():
+                if name in services and services[name].scaling is not None:
+                    track.record(now, self._own(name))
+
     def close(self) -> None:
         """Store what is buffered, and begin a gap in each series."""
         now = self._now()
         with self._lock:
             for track in self._tracks.values():
-                track.buffered.extend((series, (now, None)) for series in track.last)
-                track.last = {}
+                track.buffered.extend([*track.peaks.items(), *((series, (now, None)) for series in track.last)])
+                track.last, track.peaks = {}, {}
         self._flush(0)
 
     def of(self, caller: Caller, name: str, span_s: int = SPAN_S) -> dict[str, list[Sample]]:
@@ -113,13 +129,28 @@ class Trends:
                 self._viewed.popitem(last=False)
             track = self._tracks.setdefault(name, _Track())
             track.record(now, self._own(name))
-            found = _by_series(track.buffered)
+            found = _by_series([*track.buffered, *track.peaks.items()])
         for segment in self._store.read(lambda tx: tx.charts.of(name, int((now - KEPT_S) * SECOND))):
             for series, samples in segment.series.items():
                 found[series] += samples
         for series, value in (self._counts(name) | self._signals(name)).items():
             found[series].append((now, value))
         return {series: _reduced(samples, now - span_s, lowest=series == "ready") for series, samples in found.items()}
+
+    def counts(self, caller: Caller, names: Sequence[str]) -> dict[str, dict[str, list[Sample]]]:
+        """All samples of these services' ready and total replicas, up to now. Raises StoreUnavailable."""
+        require(caller, Role.VIEWER)
+        now = self._now()
+        with self._lock:
+            found = {name: _by_series(self._tracks[name].buffered if name in self._tracks else ()) for name in names}
+        since = int((now - KEPT_S) * SECOND)
+        for segment in self._store.read(lambda tx: [each for name in names for each in tx.charts.of(name, since)]):
+            for series in COUNTS:
+                found[segment.service][series] += segment.series.get(series, ())
+        return {
+            name: {series: [*found[name][series], (now, value)] for series, value in self._counts(name).items()}
+            for name in names
+        }
 
     def _now(self) -> float:
         return round(self._clock.now() / SECOND, 1)

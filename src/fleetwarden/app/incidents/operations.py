@@ -8,7 +8,9 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from fleetwarden.app.auth.identity import Caller, Role, require
+from fleetwarden.app.concerns import open_concerns
 from fleetwarden.app.responses import incidents as responses
+from fleetwarden.app.responses.concerns import Concerns
 from fleetwarden.app.responses.core import PageOf
 from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.state.names import incident_names
@@ -17,11 +19,12 @@ from fleetwarden.domain.incidents import wording
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
 from fleetwarden.domain.incidents.situation import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.rollouts.names import Names, named
+from fleetwarden.domain.releases.names import Names, named
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.wording.outputs import in_full
 
-__all__ = ["IncidentViews"]
+__all__ = ["IncidentViews", "incident_view"]
 
 
 class IncidentViews:
@@ -37,10 +40,15 @@ class IncidentViews:
         def read(tx: Tx) -> PageOf[responses.Incident]:
             found = tx.incidents.list(page)
             names = incident_names(tx, found)
-            items = [_item(each, names[each.seq]) for each in found]
+            items = [incident_view(each, names[each.seq]) for each in found]
             return {"items": items, "next": found[-1].seq if len(found) == page.limit else None}
 
         return self._store.read(read)
+
+    def concerns(self, caller: Caller) -> Concerns:
+        """The warnings that still hold, which are no incidents."""
+        require(caller, Role.VIEWER)
+        return {"items": self._store.read(open_concerns)}
 
     def show(self, caller: Caller, incident_id: str) -> responses.IncidentDetail:
         """Raises NotFound, or Misconfigured for a malformed id."""
@@ -56,12 +64,12 @@ class IncidentViews:
             if not (seq := tx.faults.assigned([name]).get(name)):
                 return None
             incident = tx.incidents.get(seq)
-            return _item(incident, incident_names(tx, [incident])[incident.seq])
+            return incident_view(incident, incident_names(tx, [incident])[incident.seq])
 
         return self._store.read(read)
 
 
-def _item(incident: Incident, names: Names) -> responses.Incident:
+def incident_view(incident: Incident, names: Names) -> responses.Incident:
     active = incident.failing or incident.storms
     return {
         "id": incident.id,
@@ -77,7 +85,7 @@ def _item(incident: Incident, names: Names) -> responses.Incident:
         "impact": wording.impact(incident),
         "affected": incident.affected,
         "failing": incident.failing,
-        "cause": incident.cause,
+        "cause": in_full(incident.cause),
         "blocked_by": named(incident.blocked_by, names),
         "progress": named(incident.progress, names),
         "next_steps": [to_builtins(replace(step, label=named(step.label, names))) for step in incident.steps],
@@ -92,9 +100,9 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
         pending = [each.id for each in approvals if members.get(each.request.target) == incident.seq]
     output, names = to_builtins(incident.output), incident_names(tx, [incident])[incident.seq]
     if output is not None:
-        output["lines"] = list(output["lines"])
+        output |= {name: list(output[name]) for name in ("lines", "warnings")}
     return {
-        **_item(incident, names),
+        **incident_view(incident, names),
         "services": list(to_builtins(incident.services)),
         "output": output,
         "approvals": pending,
@@ -104,4 +112,9 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
 
 
 def _entries(entries: Sequence[Entry], names: Names) -> list[responses.TimelineEntry]:
-    return [{"at": rfc3339(entry.at), "text": named(entry.text, names), "ref": entry.ref} for entry in entries]
+    return [{"at": rfc3339(entry.at), "text": _line(entry, names), "ref": entry.ref} for entry in entries]
+
+
+def _line(entry: Entry, names: Names) -> str:
+    text = named(entry.text, names)
+    return text if entry.cause is None else f"{text}: {in_full(entry.cause, names)}"

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from fleetwarden.domain.identifiers import SECOND, Micros, moment
+from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.wall_time import ClockStep
 from fleetwarden.ports.stores import Store, Tx
-from fleetwarden.presentation.times import spelled
 from fleetwarden.store.timekeeper import Timekeeper
+from fleetwarden.wording.sentences import say
 
 __all__ = ["StepNotifier", "step_warning"]
 
@@ -19,16 +21,12 @@ NOTIFY_EVERY = 3600 * SECOND  # at most: two time services that disagree step th
 def step_warning(time: Timekeeper) -> str:
     """Describe the latest step if it is recent, or return ""."""
     now = time.now()
-    return next((_described(step) for step in time.steps[-1:] if now - step.at < SHOWN_FOR), "")
+    return next((say(_reason(step)) for step in time.steps[-1:] if now - step.at < SHOWN_FOR), "")
 
 
-def _described(step: ClockStep) -> str:
-    direction, size = "forward" if step.size > 0 else "back", spelled(round(abs(step.size) / SECOND))
-    at = moment(step.at + step.offset)
-    return (
-        f"the clock was set {direction} by {size} at {at:%Y-%m-%d %H:%M:%S} UTC; "
-        "delays and budgets keep their length, and windows follow the new time"
-    )
+def _reason(step: ClockStep) -> Reason:
+    code = Told.CLOCK_SET_FORWARD if step.size > 0 else Told.CLOCK_SET_BACK
+    return code.of(size_s=round(abs(step.size) / SECOND), at=f"{moment(step.at + step.offset):%Y-%m-%d %H:%M:%S} UTC")
 
 
 class StepNotifier:
@@ -53,12 +51,13 @@ class StepNotifier:
         if not self._is_due(notified_at, tx.now()):
             return notified_at
         step = self._time.steps[-1]
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.PLANE,
+            reason=_reason(step),
             actor="plane",
             severity="warning",
-            summary=_described(step),
-            detail={**NoticeKind.PLANE.detail(), "step_us": step.size, "offset_us": step.offset},
+            facts={"step_us": step.size, "offset_us": step.offset},
         )
+        tx.journal.notify(notice)
         tx.facts.put(FACT, tx.now())
         return tx.now()

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from threading import Thread
 
 import structlog
+from msgspec.structs import replace
 
+from fleetwarden.adapters.notifications.channel import is_quiet
 from fleetwarden.app.settings import Settings
-from fleetwarden.controllers.notifications.formatting import message_of
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, CRITICAL, Delivery, Fields, Line, retry_after
@@ -23,6 +24,7 @@ from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.notices import Channel, NotifySource
 from fleetwarden.ports.system import Clock, Notice
+from fleetwarden.wording.layout import message_of
 
 __all__ = ["AlertContext", "DirectAlert"]
 
@@ -169,11 +171,14 @@ class DirectAlert:
         host = self._parts.settings.fleet_host
         if name == NOTIFIER:
             plain = message_of(message, host).fields
-            detail = (NoticeKind.PLANE.resolves if message.fields.resolved else NoticeKind.PLANE.opens)(self._name)
-            summary, detail["cause"] = str(plain["summary"]), plain["cause"]
+            closed = {"closed": True} if message.fields.resolved else {}
+            detail = {"notification": message.kind, "key": message.key, **closed, "cause": plain["cause"]}
+            summary = str(plain["summary"])
             if not self._notify(Notice(severity=message.severity, subject="", summary=summary, detail=detail)):
                 raise Retryable("the notifier did not accept the notification")
         elif self._routes.unreadable:
             raise Retryable("notify.yml is invalid")
         elif (target := self._routes.current().targets.get(name)) is not None:
-            self._channel.send(target, message_of(message, host, quiet=target.quiet))
+            if is_quiet(self._parts.settings.config_dir, target):
+                message = replace(message, fields=replace(message.fields, title=message.lines[0].summary))
+            self._channel.send(target, message_of(message, host))

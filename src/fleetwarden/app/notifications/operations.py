@@ -12,7 +12,6 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.config.check import notify_warnings
 from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.responses.notifications import Sent
-from fleetwarden.controllers.notifications.formatting import message_of, signature
 from fleetwarden.domain.errors import FleetError, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
@@ -20,6 +19,7 @@ from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, TargetCount
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.wording.layout import message_of, signature
 
 __all__ = ["NotificationOperations", "failing_targets", "message_view"]
 

@@ -8,17 +8,18 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from fleetwarden.adapters.deadlines import DeadlineChannel, DeadlineNotifier
 from fleetwarden.adapters.files.reloading import NotifyFile
-from fleetwarden.adapters.notifications.channel import TargetChannel
+from fleetwarden.adapters.notifications.channel import TargetChannel, is_quiet
 from fleetwarden.adapters.time_zone import local_zone
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications.delivery import NotificationSender
-from fleetwarden.controllers.notifications.quiet.target import Surroundings
+from fleetwarden.controllers.notifications.records import Surroundings
 from fleetwarden.controllers.notifications.relay import BATCH_MAX, CADENCE, NotificationRelay
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.runtime.scheduler import Subscription
@@ -46,7 +47,8 @@ class Notifications(Component):
         self.channel = CheckedChannel(plain if by_hand else DeadlineChannel(parts.clock, plain))
         self.notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
         self.messenger = NotificationRelay(parts.store, self.notifier)
-        surroundings = Surroundings(self._service_of, parts.sightings.last_of, local_zone(os.environ))
+        quiet = partial(is_quiet, parts.settings.config_dir)
+        surroundings = Surroundings(self._service_of, parts.sightings.last_of, local_zone(os.environ), quiet)
         self.router = NotificationRouter(parts.store, self.file, surroundings)
         self.sender = NotificationSender(
             parts.store,

@@ -7,10 +7,12 @@ from typing import Any, Generic, Literal, NotRequired, TypeVar
 from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.autoscaling import Evaluation, Intent
+from fleetwarden.app.responses.concerns import Concern
 from fleetwarden.app.responses.fields import Block, Json, Time
 from fleetwarden.app.responses.overrides import ForeignChange, ServiceOverride
 from fleetwarden.domain.actions import ExecutionState, Tier, Verdict
 from fleetwarden.domain.availability.judgement import Availability
+from fleetwarden.domain.events.model import Severity
 from fleetwarden.domain.fleet import DesiredState, InstanceStatus, Mode, Presence, ServiceStatus
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
@@ -32,6 +34,7 @@ __all__ = [
     "Overview",
     "PageOf",
     "Policy",
+    "Preview",
     "ProblemDetails",
     "Proposed",
     "Report",
@@ -340,6 +343,19 @@ class Journal(TypedDict):
     detail: Json
 
 
+class Alert(TypedDict):
+    """An alert of severity `error` or `critical` that matches a service, and has not resolved."""
+
+    event: str
+    name: str
+    state: Literal["firing", "unheard"]  # unheard: its sender has fallen silent, or has lost the alert's series
+    severity: Severity
+    summary: str
+    runbook_url: str | None
+    since: Time
+    heard_at: Time
+
+
 class Service(TypedDict):
     id: str
     at: Time
@@ -355,6 +371,7 @@ class Service(TypedDict):
     observed: Observed | None
     status: ServiceStatus
     availability: Availability
+    alerts: list[Alert]
     application: NotRequired[str]  # its Compose project, Swarm stack or namespace
     version_names: NotRequired[dict[str, str]]  # the short name of each image that it runs or is requested to run
     ready: int
@@ -387,6 +404,8 @@ class Explanation(TypedDict):
     verdict: Literal["allow", "allow_notify", "queue_approval", "deny", "nothing"]
     reason: str
     status: ServiceStatus
+    availability: Availability
+    alerts: list[Alert]
     desired: Desired
     observed: Observed | None
     instances: list[Instance]
@@ -401,6 +420,7 @@ class Explanation(TypedDict):
     overrides: ServiceOverride | None
     foreign: list[ForeignChange]
     notes: list[str]
+    concerns: list[Concern]
     last_action: Execution | None
     open_action: Action | None
     approval: Approval | None
@@ -443,6 +463,7 @@ class Status(TypedDict):
     health: HealthStatus
     policy: PolicyInShort
     warnings: list[str]
+    concerns: list[Concern]
     controllers: dict[str, Json]
     shards: Shards | None
     config_dir: str
@@ -551,8 +572,8 @@ class Stopping(TypedDict):
 class Proposed(TypedDict):
     """The result of a proposal.
 
-    `held` describes how the change will be kept in place once started. `state` applies to actions that the caller
-    executes.
+    `held` describes how the change will be kept in place once started, and `lasts` what remains of it. `state` applies
+    to actions that the caller executes.
     """
 
     decision: Verdict
@@ -566,4 +587,20 @@ class Proposed(TypedDict):
     break_glass: bool
     held: str | None
     impact: NotRequired[str]
+    lasts: NotRequired[str]
     approval: Approval | None
+
+
+class Preview(TypedDict):
+    """The verdict that a proposal would get now. `params` include the defaults, such as a rollback's version."""
+
+    kind: str
+    target: str
+    params: Json
+    verdict: Verdict
+    reason: str
+    rule: str
+    rule_source: str
+    dry_run: bool
+    impact: str
+    lasts: str

@@ -8,12 +8,16 @@ from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.incidents.model import IncidentKind, Remedy
+from fleetwarden.domain.next_steps import Verb
 
 __all__ = ["AffectedService", "Incident", "IncidentDetail", "IncidentStep", "TimelineEntry"]
 
 
 class IncidentStep(TypedDict):
-    """Something that a person can do. `ref` is the approval, replica or action concerned, or ""."""
+    """Something that a person can do. `ref` is the approval, replica or action concerned, or "".
+
+    `verb` says what `command` does, and `record` is the id of the record that it shows, or "".
+    """
 
     action: Remedy
     label: str
@@ -21,6 +25,8 @@ class IncidentStep(TypedDict):
     service: str
     kind: str
     ref: str
+    verb: Verb | None
+    record: str
 
 
 class AffectedService(TypedDict):
@@ -34,13 +40,14 @@ class AffectedService(TypedDict):
 
 
 class LastOutput(TypedDict):
-    """The last lines of a failing replica."""
+    """The last lines of a failing replica, and its platform's warning events."""
 
     service: str
     replica: str
     version: str
     ended: str
     lines: list[str]
+    warnings: list[str]
 
 
 class TimelineEntry(TypedDict):

@@ -7,7 +7,7 @@ from enum import StrEnum, auto
 from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
-from fleetwarden.domain.rollouts.watch import OnFail, Sight, WatchStatus
+from fleetwarden.domain.watches.watch import OnFail, Sight, WatchStatus
 
 __all__ = ["Quarantine", "RevisionCount", "Rollout", "RolloutState", "Watch"]
 

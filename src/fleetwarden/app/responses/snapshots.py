@@ -14,7 +14,7 @@ class Snapshot(TypedDict):
 
     `unique_writes`: it may hold writes that exist nowhere else, so it is kept until a person removes it.
     `size_bytes` is null if it is unknown, as for a copy that is not `complete`.
-    `occasion` is `deploy`, `restore`, `request`, or `files` for those that a container had outside its mounts.
+    `occasion` is `deploy`, `restore`, `request`, `crash`, or `files` for those that a container had outside its mounts.
     `left_out` has the reason for each path without a copy, and `failure` says why a requested copy was given up.
     """
 

@@ -7,11 +7,25 @@ from typing import NotRequired
 from typing_extensions import TypedDict
 
 from fleetwarden.app.responses.fields import Time
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.changes import Result
+from fleetwarden.domain.updates.holds import HoldCause
 from fleetwarden.domain.updates.model import Choice, UpdateState
 
-__all__ = ["Chosen", "RecentUpdate", "Update", "Updates"]
+__all__ = ["Chosen", "RecentUpdate", "Update", "UpdateHold", "Updates"]
+
+
+class UpdateHold(TypedDict):
+    """A pause, or a hold on the available image. `author` is the person who caused it, if known."""
+
+    cause: HoldCause
+    version: str
+    digest: str
+    author: str | None
+    reason: str
+    since: Time
+    until: Time | None
 
 
 class Update(TypedDict):
@@ -34,10 +48,12 @@ class Update(TypedDict):
     until: Time | None
     approval: str | None
     command: str
+    verb: NotRequired[Verb | None]  # what the command does
     version_names: NotRequired[dict[str, str]]  # the short names of `running` and `available`
     notes: NotRequired[str]  # the link to the release notes, or ""
     choice: NotRequired[Choice | None]  # the decision of a person that holds the available image
     paused_by: NotRequired[str | None]
+    holds: NotRequired[list[UpdateHold]]  # the service's own
 
 
 class RecentUpdate(TypedDict):
@@ -53,7 +69,7 @@ class RecentUpdate(TypedDict):
 
 
 class Chosen(TypedDict):
-    """The result of a skip, pause or resume."""
+    """The result of a skip, pause, resume or unhold."""
 
     service: str
     message: str

@@ -13,27 +13,28 @@ from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR
 from fleetwarden.controllers.execution.rollout_policy import approvers_of, ruling_on
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.applications import split_of
+from fleetwarden.controllers.state.application_reports import may_be_aborted, members_of, split_of
 from fleetwarden.controllers.state.authors import record_rollback_author
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import step_of
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.identifiers import JsonValue, show_id
-from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
+from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.approvers import progress, vote_problem
 from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.policy.commands import (
     Command,
 )
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.history import FailureCause
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts import steps
-from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.releases import FailureCause
 from fleetwarden.domain.rollouts.stalls import describe_data, stall_accepted
-from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
+from fleetwarden.domain.watches.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -86,7 +87,6 @@ class RolloutControl:
         inputs = None if self._configuration is None else PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> str:
-            aborted = _action_ids(tx, name) if command == "abort" else []
             if command == "accept" and (stuck := _stalled_on_data(tx, name)) and stuck.rollout:
                 tx.outbox.roll(replace(stuck, rollout=stall_accepted(stuck.rollout, why)))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
@@ -100,7 +100,7 @@ class RolloutControl:
                 record = tx.outbox.get((_to_abort(tx, running) if command == "abort" else running).seq)
                 if record.rollout is None or record.rollout.halt is not None or record.finished_at is not None:
                     raise Conflict(f"the rollout of {name} is already ending", code="no_rollout")
-                if command == "abort" and not record.rollout.may_be_aborted:
+                if command == "abort" and not may_be_aborted(tx, record):
                     message = f"the rollback of {name} cannot be aborted, since it has begun to restore the data"
                     raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
                 rollout, message = _commanded(name, record.rollout, command, why, caller.person, full=full)
@@ -110,13 +110,14 @@ class RolloutControl:
                     record_rollback_author(tx, name, release, caller.author)
                 tx.outbox.roll(replace(record, rollout=rollout))
                 tx.after_commit(self._wakes.waker(EXECUTOR))
-            tx.journal.write(
-                topic="notice",
+            notice = Notice(
+                kind=NoticeKind.ROLLOUT,
+                reason=Told.ROLLOUT_COMMANDED.of(result=message, by=why),
                 actor=caller.person,
                 subject=name,
-                summary=f"{name}: the rollout {message} ({why})",
-                detail={**NoticeKind.ROLLOUT.detail(), "command": command, REPORTS: aborted},
+                facts={"subcommand": command},
             )
+            tx.journal.notify(notice)
             return f"The rollout of {name} {message}"
 
         return {"service": name, "message": self._commands.run("rollout_command", caller, lambda _: [effect], run)}
@@ -129,7 +130,7 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
         paused = replace(rollout, paused_by=person, wait=wait)
         return paused, "is paused after the current replica" if rollout.replica else "is paused"
     if command == "abort":
-        aborted = steps.aborted(rollout, f"aborted by {why}")
+        aborted = steps.aborted(rollout, why)
         return aborted, f"is aborted{_after_abort(name, aborted)}"
     if command == "resume":
         if not rollout.paused_by:
@@ -194,14 +195,6 @@ def _to_abort(tx: Tx, record: OutboxRecord) -> OutboxRecord:
     return next((each for each in running if each.rollout and each.rollout.replica), record)
 
 
-def _action_ids(tx: Tx, name: str) -> list[str]:
-    """Return the id of the service's running deploy or watched action, or none if another tool made the release."""
-    record, watch = tx.outbox.rollout_of(name), tx.watches.running(name)
-    if record is not None:
-        return [record.id] if record.request.kind == Kind.DEPLOY else []
-    return [show_id("X", watch.action_seq)] if watch and watch.action_seq else []
-
-
 def _stalled_on_data(tx: Tx, name: str) -> OutboxRecord | None:
     """Return the service's running action if `rollout accept` can end its stall."""
     if (running := tx.outbox.rollout_of(name)) is None:
@@ -214,11 +207,10 @@ def _stalled_on_data(tx: Tx, name: str) -> OutboxRecord | None:
 def _accept_rollback(tx: Tx, name: str) -> str:
     """Record that a person accepts a partial rollback, or an application whose members run different releases."""
     history = tx.releases.of(name)
-    members = [name for each in history.releases[:2] for name in (*each.members, *each.catches_up)]
-    if (latest := history.latest) is None or not (latest.unrestored or split_of(tx, history, members)):
+    if (latest := history.latest) is None or not (latest.unrestored or split_of(tx, history)):
         message = f"{name} has no rollback that was done in part"
         raise Conflict(message, code="no_rollout", hint=f"fleetwarden rollout status {name}")
-    for member in latest.members or (name,):
+    for member in members_of(tx, latest) or (name,):
         releases.rollback_accepted(tx, member)
     return "is accepted as rolled back"
 

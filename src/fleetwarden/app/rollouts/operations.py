@@ -16,17 +16,20 @@ from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.authors import record_author
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Misconfigured, NotFound
+from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
 from fleetwarden.domain.images import parse_reference
+from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.authors import version_goal
 from fleetwarden.domain.policy.commands import (
     Command,
 )
-from fleetwarden.domain.rollouts.watch import DeployWatch, Probe, Quarantine
 from fleetwarden.domain.updates.model import UpdateState
+from fleetwarden.domain.watches.watch import DeployWatch, Probe, Quarantine
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.wording.outputs import in_full
 
 __all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
 
@@ -56,7 +59,7 @@ def watch_view(watch: DeployWatch) -> responses.Watch:
         "healthy": watch.healthy,
         "probes": [_probe(probe) for probe in watch.probes],
         "proven": watch.proven,
-        "reason": watch.reason,
+        "reason": in_full(watch.failure) or watch.reason,
         "ended_at": rfc3339(watch.ended_at),
         "replaced_by": None if watch.replaced_by is None else show_id("V", watch.replaced_by),
         "follow_up": watch.follow_up or None,
@@ -70,7 +73,7 @@ def _probe(probe: Probe) -> JsonValue:
         "ready": probe.ready,
         "total": probe.total,
         "version": probe.version or None,
-        "detail": probe.detail,
+        "detail": in_full(as_observed(probe.detail, probe.output)),
     }
 
 
@@ -83,7 +86,7 @@ def quarantine_view(quarantine: Quarantine) -> responses.Quarantine:
         "service": quarantine.service,
         "version": quarantine.version,
         "watch_id": show_id("V", quarantine.watch_seq),
-        "reason": quarantine.reason,
+        "reason": in_full(quarantine.failure) or quarantine.reason,
         "stands": quarantine.cleared_at is None,
         "cleared_at": rfc3339(quarantine.cleared_at),
         "cleared_by": quarantine.cleared_by or None,
@@ -127,14 +130,15 @@ class QuarantineOperations:
                 revisions = [Revision(version=each.version, definition=each.definition) for each in cleared]
                 releases.quarantine_cleared(tx, service, revisions)
             named = ", ".join(quarantine.version for quarantine in cleared)
-            tx.journal.write(
-                topic="notice",
+            notice = Notice(
+                kind=NoticeKind.ROLLOUT,
+                reason=Told.QUARANTINE_CLEARED.of(by=caller.person, versions=named, why=reason),
                 actor=caller.person,
                 subject=service,
                 severity="warning",
-                summary=f"{service}: {caller.person} cleared the quarantine of version {named}: {reason}",
-                detail={**NoticeKind.ROLLOUT.detail(), "quarantines": [quarantine.id for quarantine in cleared]},
+                facts={"quarantines": [quarantine.id for quarantine in cleared]},
             )
+            tx.journal.notify(notice)
             tx.after_commit(self._wakes.reconciler(service))
             return [quarantine_view(quarantine) for quarantine in cleared]
 

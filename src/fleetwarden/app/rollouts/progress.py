@@ -7,11 +7,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+from msgspec.structs import replace
+
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import rollouts as responses
 from fleetwarden.app.responses.rollouts import RolloutState
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
+from fleetwarden.controllers.state.application_reports import may_be_aborted
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
@@ -19,15 +22,16 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxState, Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import revisions, versions
-from fleetwarden.domain.rollouts.releases import History, Origin, Release, Rollback
+from fleetwarden.domain.releases import revisions, versions
+from fleetwarden.domain.releases.history import History, Origin, Release, Rollback
+from fleetwarden.domain.releases.rollback import as_observed
 from fleetwarden.domain.rollouts.report import failure_report
-from fleetwarden.domain.rollouts.rollback import as_observed
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.summary import activity, is_paused
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail, WatchStatus
+from fleetwarden.domain.watches.watch import DeployWatch, OnFail, WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
+from fleetwarden.wording.outputs import in_full
+from fleetwarden.wording.progress import activity, is_paused
 
 __all__ = ["RolloutProgress"]
 
@@ -42,6 +46,7 @@ class _Found(Record):
     record: OutboxRecord | None = None
     watch: DeployWatch | None = None
     until: Micros | None = None
+    abortable: bool = False  # its running rollout
     proposing: bool = False  # its rollback is about to be proposed
 
 
@@ -161,8 +166,8 @@ def _watch_of(tx: Tx, release: Release) -> DeployWatch | None:
 def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -> _Found:
     """Describe a rolling restart, or a rollout that has not got as far as a watch."""
     if record.state in OPEN_RECORDS:
-        return _running(record)
-    detail = record.note if record.outcome is None else failure_report(record.rollout, record.outcome)
+        return _running(tx, record)
+    detail = record.note if record.outcome is None else in_full(failure_report(record.rollout, record.outcome))
     watch = tx.watches.of_action(record.seq)
     if record.state is not OutboxState.SUCCEEDED:
         return _Found(state=RolloutState.FAILED, message=detail, record=record, watch=watch)
@@ -171,7 +176,7 @@ def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -
     if watch.status is WatchStatus.RUNNING:
         return _watching(record, watch, observed)
     state = _BY_WATCH.get(watch.status, RolloutState.UNVERIFIED)
-    message = "; ".join(filter(None, (watch.reason, watch.follow_up)))
+    message = "; ".join(filter(None, (in_full(watch.failure) or watch.reason, watch.follow_up)))
     return _Found(state=state, message=message, record=record, watch=watch)
 
 
@@ -195,9 +200,9 @@ def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed:
         return found(state=RolloutState.SUCCEEDED, message="it had failed, and is kept since it has passed a watch")
     if release.failure is not None:
         proposing = release.rollback is not None and not release.rollback.decided
-        text = release.failure.text
+        text = in_full(release.failure.reason)
         if record is not None and record.outcome is not None and not (record.outcome.ok or release.ready_at):
-            text = failure_report(record.rollout, record.outcome) if record.rollout else text
+            text = in_full(failure_report(record.rollout, record.outcome)) if record.rollout else text
         message = "; ".join(filter(None, (text, _follow_up(tx, release.rollback, watch))))
         proposing = proposing and tx.now() < release.failure.at + PROPOSAL_WAIT
         return found(state=RolloutState.FAILED, message=message, proposing=proposing)
@@ -250,19 +255,20 @@ def _rollback_result(record: OutboxRecord, restored: Release | None) -> str:
     if restored is not None and restored.verified:
         return "its rollback has succeeded"
     if restored is not None and restored.failure is not None:
-        return f"its rollback did not help ({restored.failure.text})"
+        return f"its rollback did not help ({in_full(restored.failure.reason)})"
     if restored is not None and restored.phase is Phase.WATCHING:
         return f"it was rolled back, and watch {show_id('V', restored.watch_seq or 0)} is running"
     return "it was rolled back"
 
 
-def _running(record: OutboxRecord) -> _Found:
+def _running(tx: Tx, record: OutboxRecord) -> _Found:
     rollout = record.rollout
     if rollout is None or record.state is not OutboxState.RUNNING:
         return _Found(state=RolloutState.PENDING, message=f"{record.id} is {record.state}", record=record)
-    if is_paused(rollout):
-        return _Found(state=RolloutState.PAUSED, message=activity(rollout), record=record, until=rollout.until)
-    return _Found(state=RolloutState.PROGRESSING, message=activity(rollout), record=record)
+    found = _Found(
+        state=RolloutState.PROGRESSING, message=activity(rollout), record=record, abortable=may_be_aborted(tx, record)
+    )
+    return replace(found, state=RolloutState.PAUSED, until=rollout.until) if is_paused(rollout) else found
 
 
 def _commands(found: _Found) -> list[str]:
@@ -270,7 +276,7 @@ def _commands(found: _Found) -> list[str]:
         return []
     if found.record is not None and found.record.state is OutboxState.RUNNING and (rollout := found.record.rollout):
         promote = ["promote"] if rollout.until or rollout.needs_person else []
-        return ["resume" if rollout.paused_by else "pause", *promote, "abort"] if rollout.may_be_aborted else []
+        return ["resume" if rollout.paused_by else "pause", *promote, "abort"] if found.abortable else []
     running = found.watch is not None and found.watch.status is WatchStatus.RUNNING
     return ["abort"] if running and found.watch is not None and found.watch.on_fail is OnFail.ROLLBACK else []
 

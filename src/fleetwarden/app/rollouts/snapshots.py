@@ -14,9 +14,9 @@ from fleetwarden.domain.errors import Conflict, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import digest, rfc3339
 from fleetwarden.domain.policy.commands import mode_refusal, removal_command
+from fleetwarden.domain.releases.versions import SNAPSHOT
 from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import LEFT_OUT, Snapshot, snapshot_id
-from fleetwarden.domain.rollouts.versions import SNAPSHOT
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.substrates import SnapshotKeeper
 
@@ -36,6 +36,11 @@ class SnapshotOperations:
         is_container = service.capabilities.stepped and service.capabilities.adopts
         stored = self._keeper(service).snapshots(service) if is_container else ()
         return {"service": name, "items": [_item(each) for each in stored]}
+
+    def keeps(self, name: str) -> bool:
+        """Whether this plane can keep copies of the service's data."""
+        service = self._fleet().services.get(name)
+        return service is not None and self._keeper_of(service) is not None
 
     def by_service(self, caller: Caller, *names: str) -> Mapping[str, Sequence[responses.Snapshot]]:
         """Return the snapshots of these services, or of all. A service whose engine cannot be read is left out."""

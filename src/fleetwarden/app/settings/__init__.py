@@ -51,6 +51,7 @@ __all__ = [
     "CLIENT_VARIABLES",
     "ENV_FILE",
     "GENERATED",
+    "STORE_FILE",
     "Settings",
     "configuration_files",
     "evidence_age_s",

@@ -224,16 +224,15 @@ class LabelSettings(BaseModel):
         default=None, alias="FLEET_NOTIFY_FILE", description="A file that has them on one line, read at startup."
     )
     fleet_notify_quiet: bool = Field(
-        default=False,
+        default=True,
         alias="FLEET_NOTIFY_QUIET",
-        description="With `up --from`: whether push, chat and mail URLs get the "
-        "[quiet style](notify-yml.md#the-quiet-style). The shipped Compose file sets it, "
-        "and `init --by-label` assumes it.",
+        description="With `up --from`: `false` sends every event to push, chat and mail URLs too, in place of the "
+        "[quiet style](notify-yml.md#the-quiet-style).",
     )
     fleet_report_at: Annotated[str, AfterValidator(validators.time_of_day)] = Field(
         default="",
         alias="FLEET_REPORT_AT",
-        description="With `FLEET_NOTIFY_QUIET`: the time of a daily report in the zone `TZ`, such as `08:00`. "
+        description="With `up --from`: the time of a daily report in the zone `TZ`, such as `08:00`. "
         "Without it, a report follows each round of updates.",
     )
     fleet_notify_level: Annotated[
@@ -272,11 +271,6 @@ class LabelSettings(BaseModel):
         alias="FLEET_TRUST_CLONE",
         description="With `up --from`: also update a Compose service unasked whose "
         "[files the plane cannot read](docker.md#compose-files).",
-    )
-    fleet_write_tags: bool = Field(
-        default=False,
-        alias="FLEET_WRITE_TAGS",
-        description="With `up --from`: [write an update's tag](docker.md#writing-tags) into the Compose file.",
     )
 
 

@@ -1,46 +1,51 @@
-"""The commands by which a person skips an update, or pauses and resumes a service's updates.
+"""The commands by which a person places and lifts holds: skip, pause, resume and unhold.
 
 Each is one transaction under the admission lock, with a journal entry that records who and why.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from msgspec.structs import replace
+from collections.abc import Callable, Sequence
+from typing import Protocol
 
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import updates as responses
+from fleetwarden.controllers.state import update_holds
 from fleetwarden.controllers.state.authors import record_author
 from fleetwarden.controllers.state.names import version_names
-from fleetwarden.controllers.state.update_choices import all_choices, put_choices
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.policy.authors import version_goal
 from fleetwarden.domain.policy.commands import Command
+from fleetwarden.domain.updates import hold_events
 from fleetwarden.domain.updates.changes import available_change
-from fleetwarden.domain.updates.choices import Choices, held_by_choice, with_skip
-from fleetwarden.domain.updates.model import Choice, Update, UpdateState
-from fleetwarden.ports.stores import Tx
+from fleetwarden.domain.updates.holds import Hold, HoldCause, applying
+from fleetwarden.domain.updates.lifecycle import after_hold, after_lift
+from fleetwarden.domain.updates.model import Update, UpdateState
+from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["UpdateChoices"]
+__all__ = ["Quarantines", "UpdateChoices"]
 
 _LISTED = "to see what follows a registry, and its new images: fleetwarden updates"
-_BEYOND_CHOICE = (UpdateState.UPDATING, UpdateState.FAILED, UpdateState.ERROR)
+
+
+class Quarantines(Protocol):
+    def clear(self, caller: Caller, service: str, *, reason: str) -> object:
+        """Clear all of the service's quarantines."""
 
 
 class UpdateChoices:
     """Each command raises Forbidden, NotFound or Refused. `wake` starts a pass."""
 
-    def __init__(self, commands: CommandGate, wake: Callable[[], None]) -> None:
-        self._commands, self._wake = commands, wake
+    def __init__(self, store: Store, commands: CommandGate, quarantines: Quarantines, wake: Callable[[], None]) -> None:
+        self._store, self._commands, self._quarantines, self._wake = store, commands, quarantines, wake
 
     def skip(self, caller: Caller, name: str, *, image: str = "", reason: str = "") -> responses.Chosen:
         """Skip the available image. If `image` is given, it must still be that image."""
 
-        def change(tx: Tx, choices: Choices) -> tuple[Choices, str]:
-            update = tx.updates.all().get(name)
+        def change(tx: Tx) -> str:
+            update = tx.updates.get(name)
             if update is None or not update.available:
                 raise NotFound(f"{name} has no available update", hint=_LISTED)
             if image not in ("", update.available):
@@ -48,44 +53,59 @@ class UpdateChoices:
             if update.state is UpdateState.UPDATING:
                 hint = f"to stop it: fleetwarden rollout abort {name}"
                 raise Refused(f"nothing was skipped: the update of {name} has begun", hint=hint)
+            _place(tx, hold_events.skip(update, caller.person, tx.now()))
             version = available_change(update, version_names(tx, [name], present=True).get(name, {})).after
-            return with_skip(choices, update, caller.person), f"{name} skips {version}, and takes a later version"
+            return f"{name} skips {version}, and takes a later version"
 
         return self._run(caller, name, reason, change)
 
     def pause(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
         """Begin no update of the service until it is resumed. An update that has begun goes on."""
 
-        def change(_: Tx, choices: Choices) -> tuple[Choices, str]:
+        def change(tx: Tx) -> str:
             if self._commands.services()[name].follow is None:
                 raise NotFound(f"{name} follows no registry", hint=_LISTED)
-            return replace(choices, paused_by=caller.person), f"The updates of {name} are paused"
+            _place(tx, hold_events.pause(name, caller.person, tx.now()))
+            return f"The updates of {name} are paused"
 
         return self._run(caller, name, reason, change)
 
     def resume(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
-        """End the pause. The caller becomes the author of the updates that another person's pause has held.
+        """Lift the service's pause, and no other hold."""
 
-        Ending one's own pause allows nothing that would not have happened without that pause.
-        """
-
-        def change(tx: Tx, choices: Choices) -> tuple[Choices, str]:
-            if not choices.paused_by:
+        def change(tx: Tx) -> str:
+            if not (pauses := [each for each in tx.updates.holds(name) if each.cause is HoldCause.PAUSED]):
                 raise NotFound(f"the updates of {name} are not paused", hint=_LISTED)
-            for update in _moving_with(tx, name) if choices.paused_by != caller.person else ():
-                record_author(tx, update.service, caller.author, [version_goal(update.available)])
-            return replace(choices, paused_by=""), f"The updates of {name} are resumed"
+            _lift(tx, caller, name, pauses)
+            return f"The updates of {name} are resumed"
 
         return self._run(caller, name, reason, change)
 
-    def _run(
-        self, caller: Caller, name: str, reason: str, change: Callable[[Tx, Choices], tuple[Choices, str]]
-    ) -> responses.Chosen:
-        """Judge the command as a deploy of the service and of those that move with it, and store its result."""
+    def unhold(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
+        """Lift every hold of the service. Its quarantines are cleared first, in a transaction of their own."""
+        self._require(caller, name)
+        if quarantined := self._store.read(lambda tx: tx.quarantines.standing([name])):
+            self._quarantines.clear(caller, name, reason=reason.strip() or "its holds were lifted")
+
+        def change(tx: Tx) -> str:
+            holds = [*tx.updates.holds(name), *map(update_holds.hold_of_quarantine, quarantined)]
+            if not holds:
+                raise NotFound(f"{name} has no holds", hint="to see what its update waits for: fleetwarden updates")
+            _lift(tx, caller, name, holds)
+            return f"The holds of {name} are lifted"
+
+        return self._run(caller, name, reason, change)
+
+    def _require(self, caller: Caller, name: str) -> None:
         services = self._commands.services()
         require(caller, Role.OPERATOR, services[name].group if name in services else "")
         if name not in services:
             raise NotFound(f"no service {name!r} in the registry", hint=_LISTED)
+
+    def _run(self, caller: Caller, name: str, reason: str, change: Callable[[Tx], str]) -> responses.Chosen:
+        """Judge the command as a deploy of the service and of those that move with it, and make its change."""
+        self._require(caller, name)
+        services = self._commands.services()
 
         def effects(tx: Tx) -> list[Command]:
             affected = sorted({name, *(each.service for each in _moving_with(tx, name))} & services.keys())
@@ -94,9 +114,7 @@ class UpdateChoices:
             return [Command(kind=Kind.DEPLOY, target=each) for each in affected]
 
         def write(tx: Tx) -> responses.Chosen:
-            choices, message = change(tx, all_choices(tx).get(name, Choices()))
-            put_choices(tx, name, choices)
-            _show_at_once(tx, name, choices)
+            message = change(tx)
             summary = f"{message}: {reason}" if reason.strip() else message
             tx.journal.write(topic="update", actor=caller.person, subject=name, summary=summary, detail={})
             tx.after_commit(self._wake)
@@ -107,18 +125,27 @@ class UpdateChoices:
 
 def _moving_with(tx: Tx, name: str) -> list[Update]:
     """Return the available updates of the service and of the other members of its application."""
-    updates = tx.updates.all()
-    names = (name, *updates[name].moves_with) if name in updates else ()
-    return [updates[each] for each in names if each in updates and updates[each].available]
+    own = tx.updates.get(name)
+    updates = () if own is None else (own, *map(tx.updates.get, own.moves_with))
+    return [each for each in updates if each is not None and each.available]
 
 
-def _show_at_once(tx: Tx, name: str, choices: Choices) -> None:
-    """Store the state that the next pass will find, so that the page after the command already shows it."""
-    update = tx.updates.all().get(name)
-    if update is None or not update.available or update.state in _BEYOND_CHOICE:
+def _place(tx: Tx, hold: Hold) -> None:
+    """Store the hold with the state that the next pass will find, so that the page after the command shows that."""
+    update_holds.place(tx, hold)
+    if (update := tx.updates.get(hold.service)) is not None:
+        tx.updates.put(after_hold(update, applying(tx.updates.holds(hold.service), update, tx.now())[0]))
+
+
+def _lift(tx: Tx, caller: Caller, name: str, holds: Sequence[Hold]) -> None:
+    """Lift these holds. The caller becomes the author of the updates that another person's hold has stopped.
+
+    Lifting one's own hold allows nothing that would not have happened without that hold.
+    """
+    update_holds.lift(tx, holds)
+    if (update := tx.updates.get(name)) is None or not (lifted := applying(holds, update, tx.now())):
         return
-    held = held_by_choice(update, choices)
-    if held is not None:
-        tx.updates.put(held)
-    elif update.choice is Choice.PAUSED:
-        tx.updates.put(replace(update, state=UpdateState.WAITING, choice=None, reason="it was resumed", command=""))
+    if any(each.author not in ("", caller.person) for each in lifted):
+        for each in _moving_with(tx, name):
+            record_author(tx, each.service, caller.author, [version_goal(each.available)])
+    tx.updates.put(after_lift(update, applying(tx.updates.holds(name), update, tx.now())))

@@ -3,24 +3,35 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import NamedTuple
 
 from fleetwarden.app.auth.identity import Caller, Role, require, require_somewhere
 from fleetwarden.app.responses import updates as responses
-from fleetwarden.controllers.state.names import version_names
-from fleetwarden.controllers.state.update_choices import all_choices
+from fleetwarden.controllers.state.names import updates_of, version_names
+from fleetwarden.controllers.state.update_holds import hold_of_quarantine, holds_by_service
 from fleetwarden.controllers.updates.controller import REQUESTED_AT
 from fleetwarden.domain.identifiers import rfc3339, show_id
-from fleetwarden.domain.rollouts.names import Names
+from fleetwarden.domain.releases.names import Names
 from fleetwarden.domain.updates.changes import available_change, recent_deploys, version_change
+from fleetwarden.domain.updates.holds import Hold, HoldCause, applying
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["UpdateOperations", "update_problems"]
+__all__ = ["UpdateOperations", "UpdateStates", "update_problems"]
 
 PROBLEMS_SHOWN = 5
 RECENT_SHOWN = 20
 _ORDER = {state: place for place, state in enumerate(UpdateState)}
+
+
+class UpdateStates(NamedTuple):
+    """`updates` has those that need attention first, and `checked_at` is the time of the latest poll."""
+
+    updates: Sequence[Update]
+    paused: Collection[str]
+    checked_at: str | None
+    checking: bool
 
 
 class UpdateOperations:
@@ -29,13 +40,33 @@ class UpdateOperations:
     def __init__(self, store: Store, wake: Callable[[], None] = lambda: None) -> None:
         self._store, self._wake = store, wake
 
-    def list(self, caller: Caller, *, named: bool = True) -> responses.Updates:
-        """Every service that follows a registry, those that need attention first.
-
-        With `named`, it has short names and the recent updates, which cost a read of each history.
-        """
+    def list(self, caller: Caller) -> responses.Updates:
+        """Every service that follows a registry, those that need attention first, and the recent updates."""
         require(caller, Role.VIEWER)
-        return self._store.read(lambda tx: _listed(tx, named=named))
+        return self._store.read(_listed)
+
+    def of(self, caller: Caller, services: Collection[str]) -> Mapping[str, responses.Update]:
+        """Those of these services that follow a registry, at a cost that does not grow with the fleet."""
+        require(caller, Role.VIEWER)
+
+        def read(tx: Tx) -> Mapping[str, responses.Update]:
+            stored = updates_of(tx, services)
+            return {each["service"]: each for each in _items(tx, [stored[name] for name in services if name in stored])}
+
+        return self._store.read(read) if services else {}
+
+    def states(self, caller: Caller) -> UpdateStates:
+        """The stored state of every follower, without the names and holds that cost further reads."""
+        require(caller, Role.VIEWER)
+
+        def read(tx: Tx) -> UpdateStates:
+            updates = _sorted(tx)
+            repositories = _followed(tx, updates)
+            paused = {hold.service for hold in tx.updates.holds() if hold.cause is HoldCause.PAUSED}
+            checked_at = max((each.checked_at for each in repositories if each is not None), default=None)
+            return UpdateStates(updates, paused, rfc3339(checked_at), _is_checking(tx, repositories))
+
+        return self._store.read(read)
 
     def check(self, caller: Caller) -> responses.Updates:
         """Poll every repository now, except where a registry has asked to wait."""
@@ -67,20 +98,43 @@ def update_problems(tx: Tx) -> Sequence[str]:
     return lines[:PROBLEMS_SHOWN] + ([f"and {more} more problems with updates: fleetwarden updates"] * (more > 0))
 
 
-def _listed(tx: Tx, *, named: bool = True) -> responses.Updates:
-    repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
-    updates = sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
-    followed = [repositories.get(name) for name in {each.repository for each in updates} - {""}]
-    names = version_names(tx, [each.service for each in updates if named], present=True)
-    paused = {name: each.paused_by for name, each in all_choices(tx).items()}
+def _listed(tx: Tx) -> responses.Updates:
+    updates = _sorted(tx)
     return {
-        "items": [
-            _item(each, repositories.get(each.repository), names.get(each.service, {}), paused.get(each.service, ""))
-            for each in updates
-        ],
-        "recent": _recent(tx, {each.service: each for each in updates}) if named and updates else [],
-        "checking": any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed),
+        "items": _items(tx, updates),
+        "recent": _recent(tx, {each.service: each for each in updates}) if updates else [],
+        "checking": _is_checking(tx, _followed(tx, updates)),
     }
+
+
+def _sorted(tx: Tx) -> list[Update]:
+    return sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
+
+
+def _followed(tx: Tx, updates: Sequence[Update]) -> list[Repository | None]:
+    """The repositories of these followers. None stands for one that has not been polled yet."""
+    repositories = tx.updates.repositories()
+    return [repositories.get(name) for name in {each.repository for each in updates} - {""}]
+
+
+def _is_checking(tx: Tx, followed: Sequence[Repository | None]) -> bool:
+    requested_at = int(tx.facts.get(REQUESTED_AT) or 0)
+    return any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed)
+
+
+def _items(tx: Tx, updates: Sequence[Update]) -> list[responses.Update]:
+    if not updates:
+        return []
+    repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
+    names = version_names(tx, [each.service for each in updates], present=True)
+    stored, now = holds_by_service(tx), tx.now()
+    for row in tx.quarantines.standing():
+        stored.setdefault(row.service, []).append(hold_of_quarantine(row))
+    holds = {each.service: applying(stored.get(each.service, ()), each, now, requested_at) for each in updates}
+    return [
+        _item(each, repositories.get(each.repository), names.get(each.service, {}), holds[each.service])
+        for each in updates
+    ]
 
 
 def _recent(tx: Tx, updates: Mapping[str, Update]) -> list[responses.RecentUpdate]:
@@ -101,7 +155,7 @@ def _recent(tx: Tx, updates: Mapping[str, Update]) -> list[responses.RecentUpdat
     return recent
 
 
-def _item(update: Update, repository: Repository | None, names: Names, paused_by: str) -> responses.Update:
+def _item(update: Update, repository: Repository | None, names: Names, holds: Sequence[Hold]) -> responses.Update:
     return {
         "service": update.service,
         "group": update.group,
@@ -117,8 +171,22 @@ def _item(update: Update, repository: Repository | None, names: Names, paused_by
         "until": rfc3339(update.until),
         "approval": update.approval or None,
         "command": update.command,
+        "verb": update.verb,
         "version_names": {each: names[each] for each in (update.running, update.available) if each in names},
         "notes": available_change(update, names or update.labels).notes,
         "choice": update.choice,
-        "paused_by": paused_by or None,
+        "paused_by": next((each.author for each in holds if each.cause is HoldCause.PAUSED), None),
+        "holds": list(map(_hold, holds)),
+    }
+
+
+def _hold(hold: Hold) -> responses.UpdateHold:
+    return {
+        "cause": hold.cause,
+        "version": hold.version,
+        "digest": hold.digest,
+        "author": hold.author or None,
+        "reason": hold.reason,
+        "since": rfc3339(hold.at),
+        "until": rfc3339(hold.until),
     }

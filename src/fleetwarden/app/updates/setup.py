@@ -9,7 +9,7 @@ from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.registries.client import RegistryClient
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.context import Component, ComponentContext
-from fleetwarden.app.updates.choices import UpdateChoices
+from fleetwarden.app.updates.choices import Quarantines, UpdateChoices
 from fleetwarden.app.updates.operations import UpdateOperations
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.controllers.updates import cleanup
@@ -26,15 +26,16 @@ EVERY_S = 5.0
 class Updates(Component):
     """The leader polls and proposes. Each plane looks after the images on its own engines."""
 
-    def __init__(self, parts: ComponentContext) -> None:
+    def __init__(self, parts: ComponentContext, quarantines: Quarantines) -> None:
         self._parts = parts
         environment = {**os.environ, **parts.settings.client_variables}
         insecure = as_list(parts.settings.fleet_insecure_registries.lower())
         self.registry = RegistryClient(config_file(environment), environment, insecure=insecure)
         self._poller = RepositoryPoller(parts.clock, self.registry, self._wake, inline=parts.by_hand)
         self.operations = UpdateOperations(parts.store, self._wake)
-        self.choices = UpdateChoices(CommandGate(parts.store, parts.configuration), self._wake)
-        self._controller = UpdateController(
+        commands = CommandGate(parts.store, parts.configuration)
+        self.choices = UpdateChoices(parts.store, commands, quarantines, self._wake)
+        self.controller = UpdateController(
             parts.ids,
             parts.store,
             parts.configuration,
@@ -72,7 +73,7 @@ class Updates(Component):
 
     def _run(self, fence: LeaseFence | None) -> int:
         assert fence is not None
-        return 0 if self._parts.reconciler.paused else self._controller.run(fence)
+        return 0 if self._parts.reconciler.paused else self.controller.run(fence)
 
     def _wake(self) -> None:
         self._parts.wakes.wake(CADENCE)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.rollouts.names import Names, named
+from fleetwarden.domain.releases.names import Names, named
 from fleetwarden.presentation import labels
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import counted, impact_in, status_word
@@ -58,7 +58,7 @@ def _needs(approval: core.Approval) -> str:
 
 
 def _facts(approval: core.Approval) -> dict[str, object]:
-    evidence, reason = approval.get("evidence") or {}, approval["reason"].removesuffix(": approve or reject it")
+    evidence, reason = approval.get("evidence") or {}, approval["reason"]
     impact, risk = evidence.get("impact"), str(evidence.get("approval") or "")
     return {
         "changes": changes(approval),
@@ -66,6 +66,7 @@ def _facts(approval: core.Approval) -> dict[str, object]:
         "data": isinstance(impact, Mapping) and impact.get("data"),
         "risk": risk not in reason and risk,
         "impact": impact_in(evidence),
+        "lasts": isinstance(impact, Mapping) and impact.get("lasts"),
         "because": reason,
         "note": approval.get("note"),
         "help": approval["status"] == "pending" and help_commands(risk, reason),

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.rollouts.names import named
+from fleetwarden.domain.releases.names import named
+from fleetwarden.presentation.labels import setting_change, status_word
 from fleetwarden.presentation.times import localised, shown
 
 __all__ = ["show_captured", "show_output", "show_versions"]
@@ -37,6 +38,8 @@ def _show_replicas(screen: Screen, captured: Item, now: Any) -> None:
             screen.line("    … (earlier lines are not shown)")
         for line in instance.get("lines") or ():
             screen.line(f"    {line}", indent=6)
+        for warning in instance.get("warnings") or ():
+            screen.line(f"    warning event: {warning}", indent=6)
 
 
 def _about(replica: Item, now: Any) -> list[str]:
@@ -59,18 +62,30 @@ def show_versions(screen: Screen, body: Item, now: Any) -> None:
         f"{entry['version']}{' (irreversible)' if entry['irreversible'] else ''}" for entry in body.get("known") or ()
     ]
     screen.line(f"known: {named(', '.join(known), names) or 'none'}")
-    rows = [
-        (
-            shown(entry["at"], now),
-            named(entry["version"], names) + " (in part)" * (not entry["complete"]),
-            named(entry.get("before") or "–", names),
-            str(entry["kind"]).partition("_")[0],
-            entry["action_id"],
-        )
-        for entry in body.get("history") or ()
-    ]
-    if rows:
-        screen.table(("SINCE", "VERSION", "BEFORE", "BY", "ACTION"), rows)
+    if body["synced_by"]:
+        screen.line(f"{body['synced_by']} owns its workload, so only a change in Git will last")
+    _show_releases(screen, body["releases"], names, now)
     shortened = {abbreviated(each) for each in names if abbreviated(each) != each}
     if images := [(name, version) for version, name in names.items() if version not in shortened]:
         screen.table(("NAME", "IMAGE"), images)
+
+
+def _show_releases(screen: Screen, releases: Sequence[Item], names: Mapping[str, str], now: Any) -> None:
+    """A row for each release, and then the settings that the latest ones have changed."""
+    rows = [
+        (shown(each["at"], now), named(each["version"] or "–", names), _author(each), status_word(each["phase"]))
+        for each in releases
+    ]
+    if rows:
+        screen.table(("SINCE", "VERSION", "BY", "STATE"), rows)
+    for release in (each for each in releases if each["changes"]):
+        screen.line(f"Changed {shown(release['at'], now)}:")
+        for change in release["changes"]:
+            text = setting_change(change)
+            screen.line(f"  {named(text, names) if change['setting'] == 'image' else text}", indent=4)
+
+
+def _author(release: Item) -> str:
+    if release["action_id"]:
+        return f"{release['origin']} {release['action_id']}"
+    return str(release["tool"] or ("another tool" if release["origin"] == "external" else "–"))

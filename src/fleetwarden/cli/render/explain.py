@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.rollouts.names import Names, named
+from fleetwarden.domain.releases.names import Names, named
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
@@ -91,7 +91,7 @@ def show_explanation(screen: Screen, body: core.Explanation, words: Words, names
         if decision:
             _past(screen, body, now, names)
     _matching_rules(screen, body)
-    for note in body.get("notes") or ():
+    for note in (*(body.get("notes") or ()), *(each["text"] for each in body.get("concerns") or ())):
         screen.line(words(localised(named(str(note), names), now)), indent=2)
     _conditions(screen, body, words, now)
     _follow(screen, body, words, now)
@@ -119,7 +119,8 @@ def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:
             seen += f", {ago(observed['observed_at'], now)}"
         detail = localised(str(observed.get("detail") or ""), now)
         detail = "" if detail == state_of(body) else detail
-        began = f" since {shown(observed.get('since'), now)}" if since is not None else ""
+        is_of_replicas = observed.get("status") == body["status"]  # else an alert or the port probe decides
+        began = f" since {shown(observed.get('since'), now)}" if since is not None and is_of_replicas else ""
         text = f"({detail}; {seen})" if detail else f"({seen})"
         screen.line(f"{name} is {state_of(body)}{began} {text}", indent=2)
     count = counted(int(desired["replicas"]), "replica") if desired["state"] == "running" else "none"

@@ -64,6 +64,8 @@ def show_incident(screen: Screen, incident: Item, now: datetime | None, words: C
         screen.line(f"Last output of {output['service']}, replica {output['replica']}:")
         for line in output["lines"]:
             screen.line(f"  {line}", indent=4)
+        for warning in output["warnings"]:
+            screen.line(f"Warning event {warning}", indent=2)
     screen.line()
     rows = [[zoned(each["at"], now), each["ref"], localised(each["text"], now)] for each in incident["timeline"]]
     screen.table(("TIME", "RECORD", "EVENT"), rows)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.rollouts.names import short
+from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.labels import TONES, asked_for, counted
 from fleetwarden.presentation.times import localised, parsed, shown
 

@@ -40,7 +40,7 @@ def show_explained(call: Call, body: Mapping[str, Any], basis: Basis) -> None:
     selectors += [f"team {team}" for team in request.get("teams", ())]
     selectors += [f"{name}={value}" for name, value in request.get("params", {}).items()]
     screen.line(f"{request.get('command') or request['kind']} {request['target']} ({', '.join(selectors)})", indent=2)
-    verdict, reason = verdict_word(body["verdict"]), body["reason"].removesuffix(": approve or reject it")
+    verdict, reason = verdict_word(body["verdict"]), body["reason"]
     ruling = reason if reason.startswith(verdict) else f"{verdict}: {reason}"
     if body["deferred"]:
         screen.line(f"deferred: {body['deferred']}", indent=2)

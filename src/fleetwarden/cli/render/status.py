@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.rollouts.names import named, short
+from fleetwarden.domain.releases.names import named, short
 from fleetwarden.presentation.labels import (
     TONES,
     acting_on,
@@ -139,6 +139,7 @@ def why(item: core.Service, now: Any) -> str:
 
 def _warnings(body: core.Status) -> list[str]:
     warnings = [str(warning) for warning in body.get("warnings") or ()]
+    warnings += [each["text"] for each in body.get("concerns") or ()]
     warnings += [str(note) for service in body.get("services") or () for note in service.get("notes") or ()]
     return warnings + [
         str(service["scaling_warning"]) for service in body.get("services") or () if service.get("scaling_warning")

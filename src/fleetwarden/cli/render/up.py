@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.rollouts.names import short
+from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.labels import act, acting_on, counted, running_versions, status_word
 from fleetwarden.presentation.times import localised, parsed
 

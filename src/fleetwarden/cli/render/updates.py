@@ -7,8 +7,8 @@ from datetime import datetime
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.domain.rollouts.names import short
-from fleetwarden.domain.updates.model import RETRY
+from fleetwarden.domain.next_steps import Verb
+from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
 from fleetwarden.presentation.times import localised, shown, since
@@ -34,14 +34,15 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         screen.line()
         reason = localised(each["reason"], now) + (until if each["until"] else "")
         screen.line(f"{each['service']}: {words(reason)}", indent=2, tone=UPDATE_TONES.get(update_state(each), ""))
-        retries = each["command"] == RETRY or " quarantine clear " in each["command"]
+        retries = each.get("verb") in (Verb.CHECK_UPDATES, Verb.CLEAR_QUARANTINE)
         facts = {
             "New": (new := _name(each, "available")),
             "Version": each["version_label"] != new and each["version_label"],
             "Notes": each.get("notes"),
             "Source": not each.get("notes") and each["source_label"],
-            "To retry" if retries else "Command": words(_command(each)),
-            "Note": " quarantine clear " in each["command"] and SETTINGS_IN_RETRY,
+            "To retry" if retries else "Command": words(each["command"]),
+            "Holds": words(_holds(each)),
+            "Note": each.get("verb") == Verb.CLEAR_QUARANTINE and SETTINGS_IN_RETRY,
             "Help": words(help_commands(each["reason"])),
         }
         for name, value in facts.items():
@@ -70,10 +71,10 @@ def _show_recent(screen: Screen, recent: Sequence[Item], now: datetime | None) -
     screen.table(("RECENT", "CHANGE", "OUTCOME", "WHEN", "NOTES"), rows, tones=dict(UPDATE_OUTCOMES.values()))
 
 
-def _command(update: Item) -> str:
-    """Return the command for a person, with the short form in place of a plain deploy of the available image."""
-    plain_deploy = f"fleetwarden deploy {update['service']} {update['available']} --reason …"
-    return f"fleetwarden updates deploy {update['service']}" if update["command"] == plain_deploy else update["command"]
+def _holds(update: Item) -> str:
+    """Return the causes of the update's holds, with the command that lifts them all."""
+    causes = ", ".join(dict.fromkeys(each["cause"].replace("_", " ") for each in update.get("holds", ())))
+    return causes and f"{causes}; to lift: fleetwarden updates unhold {update['service']}"
 
 
 def _name(update: Item, field: str) -> str:

@@ -40,9 +40,11 @@ def slot_denial(tx: Tx, request: ActionRequest, ruling: Ruling, pending: ActionA
         advice = f"it can be replaced {REPLACE_AFTER_S} s after it was requested"
     else:
         return None
-    reason = f"denied, {pending.id} is open for {request.kind} on {request.target}: {advice}"
+    reason = f"{pending.id} is open for {request.kind} on {request.target}: {advice}"
     block = Block(cause=Cause.PENDING_LIMIT, reason=reason, service=request.target, kind=request.kind)
-    return msgspec.structs.replace(ruling, verdict=Verdict.DENY, code=PENDING, reason=reason, queued_by=(), block=block)
+    return msgspec.structs.replace(
+        ruling, verdict=Verdict.DENY, code=PENDING, reason=f"denied, {reason}", queued_by=(), block=block
+    )
 
 
 def recent_denials(tx: Tx, account: str) -> Sequence[ActionDecision]:

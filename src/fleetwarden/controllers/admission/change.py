@@ -14,10 +14,10 @@ from fleetwarden.domain.fleet import Presence, Service
 from fleetwarden.domain.policy.commands import irreversible_rollback
 from fleetwarden.domain.policy.difference import Effect, effects
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.rollback import Target, revision_named, stable
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.releases import revisions
+from fleetwarden.domain.releases.revisions import DEFINITION
+from fleetwarden.domain.releases.rollback import Target, revision_named, stable
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Change", "change_of", "is_first_start", "removed_twin"]

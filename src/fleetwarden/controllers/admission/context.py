@@ -18,7 +18,7 @@ from fleetwarden.controllers.admission.change import Change, change_of, is_first
 from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.observation.circuit_breaker import read_storms
 from fleetwarden.controllers.observation.group_health import shortfall
-from fleetwarden.controllers.state.applications import covering_approval
+from fleetwarden.controllers.state.application_reports import covering_approval
 from fleetwarden.controllers.state.authors import authors_of
 from fleetwarden.controllers.state.capacity import CapacityCache, unit_refusal
 from fleetwarden.controllers.state.desired import effective_configuration
@@ -26,11 +26,13 @@ from fleetwarden.controllers.state.image_verdicts import unverified
 from fleetwarden.controllers.state.versions import failed_revisions
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
+    BY_APPROVER,
     ActionApproval,
     ActionRequest,
     Kind,
     LeaseFence,
     Needed,
+    Source,
     Tier,
     Verdict,
     stands_for_intent,
@@ -40,6 +42,7 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import counted, needed_for, progress
@@ -53,10 +56,10 @@ from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.explain import Considered, explain
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
-from fleetwarden.domain.rollouts.applications import application_of, request_of_member
-from fleetwarden.domain.rollouts.releases import APPROVAL
-from fleetwarden.domain.rollouts.revisions import AS_BEFORE
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.releases.applications import application_of, request_of_member
+from fleetwarden.domain.releases.revisions import AS_BEFORE
+from fleetwarden.domain.releases.risks import risk_of
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Freeze, Tx
@@ -158,6 +161,10 @@ class PolicyContext:
         except Misconfigured:  # no step begins then
             return False
         return rule is not None and rule.tier is Tier.FORBIDDEN
+
+    def is_frozen(self, request: ActionRequest) -> bool:
+        """Whether a freeze in the store covers the request."""
+        return bool(self._freezes_of(request.kind, request))
 
     def account(self, request: ActionRequest) -> str:
         """The caller whose own budgets the request belongs to, or "" for the shared ones."""
@@ -265,8 +272,7 @@ class PolicyContext:
         )
         theirs = self._every_kind(as_proposed, approval, exclude)
         if not theirs.allows:
-            reason = f"{theirs.reason} (it follows from a command of {requester.person})"
-            theirs = msgspec.structs.replace(theirs, reason=reason)
+            theirs = theirs.explained(after=f" (it follows from a command of {requester.person})")
         return requester.named_in(request), with_authors_ruling(ruling, theirs)
 
     def _pending(self, request: ActionRequest, kinds: Sequence[ActionRequest]) -> int:
@@ -297,6 +303,7 @@ class PolicyContext:
         for count, member in enumerate(application.members):
             if count and member.name in services:
                 other = request_of_member(request, member, services[member.name])
+                other = other.with_fact(BY_APPROVER, BY_APPROVER in request.evidence.facts)
                 its = self._own_kind(Change(request=other), granted, None, 0, WithUses(self.budgets, uses[:count]))
                 if its.block is not None and its.code == "blast" and count >= its.numbers["blast"]["max"]:
                     its = msgspec.structs.replace(its, block=msgspec.structs.replace(its.block, until=None))
@@ -318,13 +325,10 @@ class PolicyContext:
         budgets: BudgetLedger | None = None,
     ) -> Ruling:
         request = change.request
-        facts = request.evidence.facts if request.kind in ROLLOUTS or request.is_remedy else {}
         situation = msgspec.structs.replace(
             self._situation(request),
             irreversible=change.irreversible,
-            unconfirmed=str(
-                facts.get(APPROVAL) or (facts.get("unconfirmed", "") if request.kind == Kind.DEPLOY else "")
-            ),
+            unconfirmed=risk_of(request) if request.kind in ROLLOUTS or request.is_remedy else "",
             pending=pending,
             min_healthy=shortfall(self.tx, self.configuration.last_good_fleet, request),
             renamed=removed_twin(self.tx, request, self._removed)
@@ -333,12 +337,26 @@ class PolicyContext:
         )
         budgets = budgets or self.budgets
         ruling = self._walk(request, situation, budgets, granted, exclude)
+        if self._only_asks_its_requester(request, ruling):
+            as_update = msgspec.structs.replace(request, source=Source.FOLLOW)
+            automatic = self._walk(as_update, situation, budgets, frozenset({"window"}), exclude)
+            ruling = automatic if automatic.allows else ruling
         if ruling.code == "rate" and request.kind == Kind.RESTART and request.revision is not None:
             budgets = self._without_failed_revisions(request)
             ruling = self._walk(request, situation, budgets, granted, exclude)
         if granted and "blast" in ruling.queued_by and self._only_approvals_exceed(request, ruling):
             return self._walk(request, situation, budgets, granted | {"blast"}, exclude)
         return ruling
+
+    def _only_asks_its_requester(self, request: ActionRequest, ruling: Ruling) -> bool:
+        """Whether this is a person's deploy of an update, whose approval that person could give alone."""
+        if not request.evidence.facts.get(BY_APPROVER) or ruling.verdict is not Verdict.QUEUE_APPROVAL:
+            return False
+        if ruling.queued_by != ("tier",) or self.account(request):
+            return False
+        service = self.configuration.last_good_fleet.services.get(request.target)
+        needed = needed_for(ruling.approvers, "" if service is None else service.owner)
+        return self.configuration.policy.options.allow_self_approval and needed == Needed()
 
     def _other_kinds(self, ruling: Ruling, change: Change, approval: ActionApproval | None, pending: int) -> Ruling:
         """An approval covers only the kinds that the request implied when it was made."""
@@ -358,8 +376,8 @@ class PolicyContext:
             judged += [] if effect.exemption is Exemption.EVERY_APPROVAL else [(other, implied)]
         held = ruling.verdict is Verdict.DENY and ruling.numbers.get(IMPLIED_KIND) in (Kind.DEPLOY, Kind.SCALE)
         if held and request.kind == Kind.START and request.is_manual and not request.params.get(AS_BEFORE):
-            hint = f"to start it as it last ran: fleetwarden start {request.target} --as-before"
-            ruling = msgspec.structs.replace(ruling, reason=f"{ruling.reason}; {hint}")
+            command = command_of(Verb.START_AS_BEFORE, request.target)
+            ruling = ruling.explained(after=f"; to start it as it last ran: {command}")
         kinds = [str(effect.request.kind) for effect in effects]
         return msgspec.structs.replace(ruling, implied=tuple(judged), numbers={**ruling.numbers, IMPLIES: kinds})
 
@@ -425,7 +443,7 @@ class PolicyContext:
         assert ruling.block is not None
         block = msgspec.structs.replace(
             ruling.block,
-            reason=ruling.reason,
+            reason=ruling.block.reason if ruling.verdict is Verdict.DENY else ruling.reason,
             service=request.target,
             kind=ruling.numbers.get(IMPLIED_KIND, request.kind),
         )

@@ -14,16 +14,20 @@ from threading import Lock
 import msgspec
 import structlog
 
+from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift
 from fleetwarden.controllers.state.handovers import drop_outdated, outdated
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.availability.judgement import is_stopping
+from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notifications.kinds import REPORTS, NoticeKind
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.reconciliation.overrides import (
     Baseline,
     Change,
@@ -38,7 +42,6 @@ from fleetwarden.domain.reconciliation.overrides import (
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.configuration import Configuration
@@ -387,40 +390,30 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
         summary=f"{summary} ({change.id})",
         detail=detail,
     )
-    consequence, release = _advice(change, autoscaled=autoscaled)
-    tx.journal.write(
-        topic="notice",
-        actor=ACTOR,
-        subject=name,
-        severity=severity,
-        summary=prose(f"{summary}: {consequence} ({change.id})", release),
-        detail={
-            **detail,
-            REPORTS: [] if agreed else [change.id],
-            **(NoticeKind.DRIFT.opens(change.id) if severity == "critical" else NoticeKind.DRIFT.detail()),
-        },
-    )
+    until, code = change.hold_until, _code_of(change, autoscaled=autoscaled)
+    reason = code.of(service=name, change=change.words, drift=change.id, until=until)
+    if severity == "critical":
+        concern = Concern(
+            topic=Topic.DRIFT, name=change.id, subject=name, reason=reason, severity=severity, facts=detail
+        )
+        concerns.report(tx, concern)
+    else:
+        tx.journal.notify(
+            Notice(kind=NoticeKind.DRIFT, reason=reason, actor=ACTOR, subject=name, severity=severity, facts=detail)
+        )
     log.warning("foreign change", service=name, field=change.field.value, before=change.before, after=change.after)
 
 
-def _advice(change: ForeignChange, *, autoscaled: bool) -> tuple[str, str]:
-    """Say what the plane does about the drift, and what a person can do."""
-    name, of_autoscaled_count = change.service, autoscaled and change.field is ForeignField.REPLICAS
-    decide = f"to keep it: fleetwarden adopt {name}; to revert it: fleetwarden reassert {name}"
+def _code_of(change: ForeignChange, *, autoscaled: bool) -> Told | Found:
+    """Return what the plane does about the drift."""
+    of_autoscaled_count = autoscaled and change.field is ForeignField.REPLICAS
     if change.status is ForeignState.AGREED:
-        return "that matches the desired state", ""
+        return Told.DRIFT_AGREED
     if change.pauses and of_autoscaled_count:
-        return (
-            "this is the second external change of an autoscaled count, so the service only scales up for now",
-            f"to end that, remove replicas from its manifest or Compose file, and run: fleetwarden reassert {name}",
-        )
+        return Found.DRIFT_REPEATED_OF_AUTOSCALED_COUNT
     if change.pauses:
-        stays = "this is the second external change, so it stays until an operator decides; repairs go on"
-        return f"{stays}, and so does scaling up" if autoscaled else stays, decide
-    if of_autoscaled_count:
-        return "autoscaling continues from that count", decide
-    until = "" if change.hold_until is None else f" until {rfc3339(change.hold_until)}"
-    return f"the change is kept for review{until}", decide
+        return Found.DRIFT_REPEATED_WHILE_AUTOSCALED if autoscaled else Found.DRIFT_REPEATED
+    return Told.DRIFT_OF_AUTOSCALED_COUNT if of_autoscaled_count else Told.DRIFT_KEPT
 
 
 def expire_overrides(tx: Tx) -> int:
@@ -432,7 +425,8 @@ def expire_overrides(tx: Tx) -> int:
             tx,
             "override",
             override.service,
-            f"{override.service}: the override by {override.by} ({override.words}) has expired ({override.id})",
+            Told.OVERRIDE_EXPIRED.of(by=override.by, setting=override.words),
+            override.id,
             {"override": override.id, "how": "expired"},
         )
         ended += 1
@@ -442,19 +436,19 @@ def expire_overrides(tx: Tx) -> int:
             tx,
             "foreign_change",
             change.service,
-            f"{change.service} was {change.words}: the hold period has ended, and the desired state is "
-            f"being restored ({change.id})",
+            Told.DRIFT_HOLD_ENDED.of(service=change.service, change=change.words),
+            change.id,
             {"change": change.id, "status": ForeignState.LAPSED.value},
         )
         ended += 1
     return ended
 
 
-def _notice_end(tx: Tx, topic: str, subject: str, summary: str, detail: Mapping[str, str]) -> None:
+def _notice_end(tx: Tx, topic: str, subject: str, reason: Reason, ref: str, facts: Mapping[str, str]) -> None:
     kind = NoticeKind.OVERRIDE if topic == "override" else NoticeKind.DRIFT
-    write = partial(tx.journal.write, actor=ACTOR, subject=subject, severity="warning", summary=summary)
-    write(topic=topic, detail=detail)
-    write(topic="notice", detail={**kind.detail(), **detail})
+    notice = Notice(kind=kind, reason=reason, actor=ACTOR, subject=subject, severity="warning", ref=ref, facts=facts)
+    tx.journal.notify(notice, topic=topic)
+    tx.journal.notify(notice)
 
 
 def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | None:

@@ -17,8 +17,8 @@ from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.notices import Notice, Told, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
 
@@ -52,7 +52,7 @@ def escalate_for_approval(
             return Escalated(approval=known.id, reason=f"{known.id} already covers it")
     ruling = context.evaluate(request)
     if ruling.permanent:
-        _notify(tx, request, f"{reason}; approval cannot be requested: {ruling.reason}")
+        _notify(tx, request, reason, ruling.reason)
         return Escalated(approval="", reason=ruling.reason)
     texts.keep(tx, configuration)
     queued = tuple(sorted({*ruling.queued_by, "tier"}))
@@ -68,15 +68,16 @@ def escalate_for_approval(
     return Escalated(approval=approval.id, reason=reason, fresh=True)
 
 
-def _notify(tx: Tx, request: ActionRequest, summary: str) -> None:
-    tx.journal.write(
-        topic="notice",
+def _notify(tx: Tx, request: ActionRequest, why: str, ruling: str) -> None:
+    notice = Notice(
+        kind=NoticeKind.ESCALATION,
+        reason=Told.ACTION_NEEDS_OPERATOR.of(action=act_of(request), why=why, ruling=ruling),
         actor=request.requested_by,
         subject=request.target,
         severity="error",
-        summary=f"{headline(request)} needs an operator: {summary}",
-        detail={**NoticeKind.ESCALATION.detail(), "kind": request.kind, "params": dict(request.params)},
+        facts={"kind": request.kind, "params": dict(request.params)},
     )
+    tx.journal.notify(notice)
 
 
 def escalate_failure_gap(

@@ -41,16 +41,15 @@ from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
-from fleetwarden.domain.notifications.wording import approval_request, headline
+from fleetwarden.domain.notices import Notice, Told, act_of, approval_notice
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, describe_needed, needed_for
 from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import APPROVAL
-from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
-from fleetwarden.domain.sentences import prose
+from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
+from fleetwarden.domain.releases.risks import approval_obstacle
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
 
@@ -381,15 +380,7 @@ def request_approval(
         )
     )
     tx.decisions.link(decision.seq, approval_seq=approval.seq)
-    summary, cause = approval_request(approval, str(decision.request.evidence.facts.get(APPROVAL) or ""))
-    tx.journal.write(
-        topic="notice",
-        actor=decision.request.asked_by,
-        subject=decision.request.target,
-        severity="warning",
-        summary=f"{prose(summary, describe_needed(approval.needed))} ({approval.id})",
-        detail={**pending_approval(approval.id), "decision": decision.id, "cause": cause},
-    )
+    _notify_of_approval(tx, approval, decision)
     return approval
 
 
@@ -483,16 +474,39 @@ def charge(
         tx.decisions.link(decision.seq, action_seq=action)
 
 
+def _notify_of_approval(tx: Tx, approval: ActionApproval, decision: ActionDecision) -> None:
+    """Give one reason, and the action's purpose as its cause if a risk or a limit has taken its place."""
+    request = approval.request
+    why = approval_obstacle(approval, decision) or request.reason
+    reason = Told.APPROVAL_REQUESTED.of(
+        action=act_of(request),
+        why=why,
+        lasting="" if request.lasting_effect in why else request.lasting_effect,
+        approvers=describe_needed(approval.needed),
+    )
+    cause = "" if request.reason in why else request.reason
+    tx.journal.notify(
+        approval_notice(approval.id, reason, request.asked_by, request.target, decision=decision.id, cause=cause)
+    )
+
+
 def _notify_break_glass(tx: Tx, decision: ActionDecision) -> None:
     request = decision.request
     if request.break_glass:
-        past = ", past its rate limit" if decision.numbers.get("rate", {}).get("break_glass") else ""
-        tx.journal.write(
-            topic="notice",
+        passed = "rate" if decision.numbers.get("rate", {}).get("break_glass") else ""
+        reason = Told.BREAK_GLASS_USED.of(
+            action=act_of(request),
+            by=request.requested_by,
+            verdict=decision.verdict.value,
+            passed=passed,
+            purpose=request.reason,
+        )
+        notice = Notice(
+            kind=NoticeKind.BREAK_GLASS,
+            reason=reason,
             actor=request.requested_by,
             subject=request.target,
             severity="critical",
-            summary=f"{headline(request)} was requested with break-glass by {request.requested_by} "
-            f"({decision.verdict.value}{past}): {request.reason}",
-            detail={**NoticeKind.BREAK_GLASS.detail(), "decision": decision.id, "passes": ["freeze", "window", "rate"]},
+            facts={"decision": decision.id, "passes": ["freeze", "window", "rate"]},
         )
+        tx.journal.notify(notice)

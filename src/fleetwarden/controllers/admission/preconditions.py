@@ -14,11 +14,11 @@ import msgspec
 
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.drift import drift_reason
-from fleetwarden.controllers.state.applications import removed_snapshot
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.remedies import remedy_obstacle
-from fleetwarden.controllers.state.update_choices import objection_to
+from fleetwarden.controllers.state.snapshots import removed_snapshot
+from fleetwarden.controllers.state.update_holds import objection_to
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
     ActionApproval,
@@ -35,15 +35,16 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.reconciliation.dependencies import holds_up, repairs
 from fleetwarden.domain.reconciliation.planner import still_needed, undecidable
 from fleetwarden.domain.reconciliation.recovery import may_still_land
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.restoring import cannot_restore
+from fleetwarden.domain.releases.rollback import obsolete
 from fleetwarden.domain.rollouts.coexistence import may_proceed
-from fleetwarden.domain.rollouts.restoring import cannot_restore
-from fleetwarden.domain.rollouts.rollback import obsolete
 from fleetwarden.ports.intents import IntentRow
 
 __all__ = ["CHECKS", "IntentLimits", "Stage", "Subject", "busy_with", "first_block", "postponed"]
@@ -237,7 +238,7 @@ def busy_with(record: OutboxRecord, kind: str) -> Block:
     note = record.note
     if record.rollout is not None and not unknown:
         waiting = "" if record.rollout.wait is None else f"{record.rollout.wait.text}; "
-        note = f"{waiting}see fleetwarden rollout status {target}"
+        note = f"{waiting}see {command_of(Verb.SHOW_ROLLOUT, target)}"
     return Block(
         cause=Cause.UNKNOWN_OUTCOME if unknown else Cause.BUSY,
         reason=f"{record.id} ({record.request.kind}) of {target} is {state}" + (f" ({note})" if note else ""),

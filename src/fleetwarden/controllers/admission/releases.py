@@ -13,8 +13,10 @@ from functools import partial
 from fleetwarden.controllers.admission.drift import BATCH_MAX, is_settled
 from fleetwarden.controllers.admission.gate import withdraw
 from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.applications import take_back_others
+from fleetwarden.controllers.state.application_reports import may_be_kept
+from fleetwarden.controllers.state.application_turns import take_turns
 from fleetwarden.controllers.state.escalations import escalate_service
+from fleetwarden.controllers.state.symptoms import alerts_against
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Revision, Source
@@ -25,14 +27,17 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag, unpinned, with_image_id
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
-from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
-from fleetwarden.domain.rollouts.progression import Running
-from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, History, Origin, Release
-from fleetwarden.domain.rollouts.rollback import as_observed
-from fleetwarden.domain.rollouts.serving import awaits_port
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.releases.application_release import key_of
+from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, History, Origin, Release
+from fleetwarden.domain.releases.progression import Running
+from fleetwarden.domain.releases.rollback import as_observed
+from fleetwarden.domain.releases.standing import has_returned, undoes_own_change
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, Findings, OnFail, WatchStatus, WatchVerdict
 from fleetwarden.domain.updates.model import UpdateState
+from fleetwarden.domain.watches.serving import awaits_port
+from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, Findings, OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.watches import WatchDraft
 
@@ -101,13 +106,16 @@ class ReleaseDetector:
                     self._watch(tx, history, history.released, _Need.RECOVERY, observed)
                 continue
             history = releases.observed(tx, service, seen[service.name])
-            take_back_others(tx, history)
+            if history.last_tried is not None:
+                take_turns(tx, key_of(history.last_tried))
+                history = tx.releases.of(service.name)  # it may have been called back
             if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
                 release, need = found
                 if need is _Need.ROLLBACK:
                     _propose_again(tx, release)
                 elif need is _Need.INCIDENT and release.failure is not None:
-                    escalate_service(tx, service.name, "failed_watch", release.failure.text)
+                    verdicts = tx.watches.these([release.watch_seq or 0]).values()
+                    escalate_service(tx, service.name, "failed_watch", "".join(each.reason for each in verdicts))
                 else:
                     watch = self._watch(tx, history, release, need, seen[service.name])
                     if need is not _Need.ONE_REVISION and release.origin is Origin.EXTERNAL and not release.watch_seq:
@@ -161,7 +169,7 @@ def _need(
     if release.failure is not None and release.phase is Phase.FAILED and mixed and running.healthy:
         unreported = tx.now() > release.failure.at + REPORTED_WITHIN and not tx.faults.assigned([service.name])
         return (release, _Need.INCIDENT) if unreported else None
-    if release.may_be_kept:
+    if may_be_kept(tx, release):
         return (release, _Need.RECOVERY) if _recovers(tx, history, release, observed) else None
     if release.phase is Phase.WATCHING:
         watch = tx.watches.running(service.name)
@@ -176,7 +184,7 @@ def _need(
     new = release.origin is Origin.EXTERNAL and release.watch_seq is None
     fails_alone = has_failed(observed) and (observed.ready or not mixed)
     visible = (is_healthy(observed) or fails_alone) and not outage
-    return (release, _Need.VERDICT) if new or visible else None
+    return (release, _Need.VERDICT) if new or (visible and not alerts_against(tx, history, release)) else None
 
 
 def _recovers(tx: Tx, history: History, release: Release, observed: ObservedService) -> bool:
@@ -184,7 +192,8 @@ def _recovers(tx: Tx, history: History, release: Release, observed: ObservedServ
     if awaits_port(history, release, observed):
         return False
     ready = Running.of(observed).complete and is_healthy(observed) and tx.now() >= release.recheck_at
-    return release.may_be_kept and ready and tx.watches.running(history.service) is None
+    is_due = ready and may_be_kept(tx, release) and tx.watches.running(history.service) is None
+    return is_due and not alerts_against(tx, history, release)
 
 
 def _recovers_beside_fix(tx: Tx, history: History, observed: ObservedService) -> bool:
@@ -239,26 +248,20 @@ def _announce(
     before = with_image_id(old, replaced.definition) if old == new else old
     after = release.name if before != old else new
     change = "a changed image or configuration" if before == after else f"{after} in place of {before}"
-    own = earlier and earlier[0].action_seq is not None
-    undoes = own and any(each.revision == release.revision and (each.ready_at or each.failure) for each in earlier)
-    consequence = ". That undoes the plane's last change, so update the file that it came from" if undoes else ""
-    severity = "warning" if undoes else "info"
+    undoes = undoes_own_change(history, release)
+    code, severity = (Told.RELEASED_OUTSIDE_UNDOING, "warning") if undoes else (Told.RELEASED_OUTSIDE, "info")
     update = undoes and earlier[0].origin is Origin.FOLLOW and earlier[0].failure is None and not same_tag(old, new)
     if update and may_hold_data(service, observed, needs_volume=earlier[0].migrated or bool(service.depends_on)):
-        severity = "critical"
-        consequence = (
-            ". That undoes its update, so it may fail on migrated data although it looks healthy."
-            f" Unless that was meant, put {unpinned(old)} into its file, and apply that again"
-        )
-    tx.journal.write(
-        topic="notice",
-        actor=observed.version_writer or "another tool",
+        code, severity = Told.DOWNGRADED_OUTSIDE, "critical"
+    if has_returned(history, release):
+        code, severity = Told.FAILED_RELEASE_RETURNED, "critical"
+    notice = Notice(
+        kind=NoticeKind.ROLLOUT,
+        reason=code.of(service=name, change=change, image=unpinned(old), tool=release.tool or "another tool"),
+        actor=release.tool or observed.version_writer or "another tool",
         subject=name,
         severity=severity,
-        summary=f"{name} was released outside fleetwarden with {change}, and is watched{consequence} ({watch.id})",
-        detail={
-            **NoticeKind.ROLLOUT.detail(),
-            "watch": watch.id,
-            **({UNCOVERED: True} if severity == "critical" else {}),
-        },
+        ref=watch.id,
+        facts={"watch": watch.id},
     )
+    tx.journal.notify(notice)

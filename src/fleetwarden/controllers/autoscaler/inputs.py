@@ -18,7 +18,7 @@ from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, Ser
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import names_of_version
 from fleetwarden.domain.reconciliation.planner import in_service
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.releases import versions
 from fleetwarden.domain.signals.model import (
     CONFIDENT,
     Aggregation,

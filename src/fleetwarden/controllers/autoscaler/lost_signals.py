@@ -7,28 +7,28 @@ from typing import Final
 
 from fleetwarden.controllers.autoscaler.fallbacks import rows_without_signal
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, TickInputs
-from fleetwarden.controllers.autoscaler.lasting_alerts import Description, LastingAlerts
+from fleetwarden.controllers.autoscaler.lasting_conditions import LastingCondition
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.controllers.autoscaler.status import TickSnapshot
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.next_steps import Verb
+from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.signals.model import NoSample, Reading
 from fleetwarden.ports.stores import Store
 
 __all__ = ["LostSignalNotifier"]
 
 _NO_EVIDENCE: Final = (Reason.NOT_ASKED, Reason.SKIP_UNOBSERVED, Reason.SKIP_UNKNOWN, Reason.SKIP_DOWN)
-NAMED_MAX: Final = 5
 
 
-class LostSignalNotifier(LastingAlerts):
+class LostSignalNotifier(LastingCondition):
     """One lost signal among several counts too: it blocks scale-downs, and its load causes no scale-up."""
 
     def __init__(self, store: Store) -> None:
-        ended = "no longer lacks a scaling signal"
-        super().__init__(store, NoticeKind.NO_SIGNAL, name="lost_signals", ended=ended, no_evidence=_NO_EVIDENCE)
+        super().__init__(store, Topic.NO_SIGNAL, _NO_EVIDENCE)
 
     def note(self, tick: TickSnapshot, inputs: TickInputs, services: Mapping[str, Service], fence: LeaseFence) -> None:
         """Raises Fenced or StoreUnavailable."""
@@ -40,7 +40,7 @@ class LostSignalNotifier(LastingAlerts):
             if int(tick.verdicts.reason[row]) not in _NO_EVIDENCE
         ]
 
-        def describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Description:
+        def describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:
             row = table.index[evaluations[0].service]
             if len(evaluations) > 1:
                 return _of_source([each.service for each in evaluations], inputs.of(table, row), minutes)
@@ -61,19 +61,22 @@ def _failed_source(readings: Sequence[Reading]) -> str:
     return f"the source {lost[0].source}"  # no service can have this name
 
 
-def _of_source(names: Sequence[str], readings: Sequence[Reading], minutes: int) -> Description:
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    summary = (
-        f"{_failed_source(readings)} has failed for {minutes} minutes, and {len(names)} services lack a scaling signal "
-        f"({', '.join(names[:NAMED_MAX])}{more}): {_lost(readings)[0].reason}"
+def _of_source(names: Sequence[str], readings: Sequence[Reading], minutes: int) -> Concern:
+    source, why = _failed_source(readings), _lost(readings)[0].reason
+    reason = Found.SIGNAL_SOURCE_FAILS.of(
+        service=source, minutes=minutes, count=len(names), services=listed(names), why=why
     )
-    return summary, {"command": "fleetwarden signals check", "services": len(names)}
+    facts = {"services": len(names)}
+    return Concern(
+        topic=Topic.NO_SIGNAL, name=source, subject=source, reason=reason, verb=Verb.CHECK_SIGNALS, facts=facts
+    )
 
 
-def _of_service(evaluation: ServiceEvaluation, readings: Sequence[Reading], fallback: int, minutes: int) -> Description:
+def _of_service(evaluation: ServiceEvaluation, readings: Sequence[Reading], fallback: int, minutes: int) -> Concern:
     name, causes = evaluation.service, [f"{each.signal}: {each.reason}" for each in _lost(readings)]
-    effect = "is not autoscaled" if len(causes) == len(readings) else "only scales up, on its other signals"
+    code = Found.ALL_SIGNALS_LOST if len(causes) == len(readings) else Found.SOME_SIGNALS_LOST
     if fallback:
-        effect = f"has its fallback of {fallback} replicas as its minimum"
-    summary = f"{name} has lacked a scaling signal for {minutes} minutes, and {effect}: {'; '.join(causes)}"
-    return summary, {"command": f"fleetwarden explain {name}", "replicas": evaluation.current}
+        code = Found.SIGNALS_LOST_WITH_FALLBACK
+    reason = code.of(service=name, minutes=minutes, fallback=fallback, why="; ".join(causes))
+    facts = {"replicas": evaluation.current}
+    return Concern(topic=Topic.NO_SIGNAL, name=name, subject=name, reason=reason, verb=Verb.EXPLAIN, facts=facts)

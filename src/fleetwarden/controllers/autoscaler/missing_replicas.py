@@ -12,20 +12,21 @@ from functools import partial
 from typing import Final
 
 import numpy as np
+from msgspec.structs import replace
 from numpy.typing import NDArray
 
+from fleetwarden.controllers.state import concerns
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Words
 from fleetwarden.domain.autoscaling.tracking.state import Ints
+from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
-from fleetwarden.ports.missing_replicas import MissingRow
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["MissingReplicaDetector"]
@@ -48,7 +49,7 @@ class MissingReplicaDetector:
         self._since: Ints = np.zeros(0, np.int64)  # shortfall start per row; 0 for none
         self._ours: Bools = np.zeros(0, np.bool_)  # rows that this plane scales
         self._after = ""  # round-robin cursor: the last service handled
-        self._kept: dict[str, MissingRow] | None = None  # cache of the stored rows; None until loaded
+        self._kept: dict[str, Concern] | None = None  # cache of the stored rows; None until loaded
 
     def forget(self) -> None:
         """Drop cached state, after another plane has run a tick."""
@@ -73,8 +74,8 @@ class MissingReplicaDetector:
             self._table.names[int(row)]: int(self._since[row]) for row in np.flatnonzero(self._since)
         }  # fmt: skip
         if self._kept is None:
-            rows = self._store.read(lambda tx: tx.missing_replicas.all())
-            self._kept = {name: row for name, row in rows.items() if covered_by(fence)(name)}
+            rows = self._store.read(lambda tx: tx.concerns.open(Topic.NOT_PLACED))
+            self._kept = {each.name: each for each in rows if covered_by(fence)(each.name)}
         before = {name: stored.since for name, stored in self._kept.items()} | before
         self._since = np.array([before.get(name, 0) for name in table.names], np.int64)
         self._ours = np.array(
@@ -112,71 +113,58 @@ class MissingReplicaDetector:
     def _is_due(self, name: str, since: Micros, at: Micros) -> bool:
         assert self._kept is not None
         kept = self._kept.get(name)
-        return kept is None or (kept.told_at is None and at - since >= TOLD_AFTER)
+        return kept is None or (not kept.announced and at - since >= TOLD_AFTER)
 
     def _write(
         self, table: BlockTable, columns: Seen, gone: Sequence[str], due: Sequence[int], at: Micros, fence: LeaseFence
     ) -> int:
-        shortfalls = [
-            _Shortfall(
-                row=MissingRow(service=table.names[row], since=int(self._since[row])),
-                ready=int(columns.ready[row]),
-                existing=int(columns.existing[row]),
-                wanted=int(columns.current[row]),
-            )
-            for row in due
-        ]
+        shortfalls = [_concern(table.names[row], columns, row, int(self._since[row]), at) for row in due]
         kept, notified = self._store.transact("missing_replicas", partial(_keep, fence, gone, shortfalls, at))
         assert self._kept is not None
         for name in gone:
             self._kept.pop(name, None)
-        self._kept |= {stored.service: stored for stored in kept}
+        self._kept |= {stored.name: stored for stored in kept}
         return notified
 
 
-class _Shortfall:
-    """A service with fewer replicas than desired."""
-
-    __slots__ = ("existing", "ready", "row", "wanted")
-
-    def __init__(self, row: MissingRow, *, ready: int, existing: int, wanted: int) -> None:
-        self.row = row
-        self.ready = ready
-        self.existing = existing
-        self.wanted = wanted
+def _concern(name: str, columns: Seen, row: int, since: Micros, at: Micros) -> Concern:
+    ready, existing, wanted = int(columns.ready[row]), int(columns.existing[row]), int(columns.current[row])
+    minutes = int(seconds(at - since) // 60)
+    return Concern(
+        topic=Topic.NOT_PLACED,
+        name=name,
+        subject=name,
+        reason=Found.REPLICAS_MISSING.of(ready=ready, wanted=wanted, minutes=minutes, since=since),
+        severity="error",
+        since=since,
+        due_at=since + TOLD_AFTER,
+        facts={
+            "incident": "not_placed",
+            "wanted": wanted,
+            "ready": ready,
+            "existing": existing,
+            "since": rfc3339(since),
+        },
+    )
 
 
 def _keep(
-    fence: LeaseFence, gone: Sequence[str], shorts: Sequence[_Shortfall], at: Micros, tx: Tx
-) -> tuple[list[MissingRow], int]:
-    """Store shortfalls. Return the updated rows and the number of services notified."""
+    fence: LeaseFence, gone: Sequence[str], shortfalls: Sequence[Concern], at: Micros, tx: Tx
+) -> tuple[list[Concern], int]:
+    """Store shortfalls. Return them as stored, and the number of services notified."""
     tx.leases.check(fence)
-    stored = tx.missing_replicas.all() if gone else {}
     for name in gone:
-        if name in stored and stored[name].told_at is not None:
-            tx.journal.write(
-                topic="notice",
-                actor="autoscaler",
-                subject=name,
-                summary=f"{name} is no longer waiting for requested replicas",
-                detail=NoticeKind.NOT_PLACED.resolves(name),
-            )
-    tx.missing_replicas.forget(gone)
-    latest = tx.intents.latest_of([shortfall.row.service for shortfall in shorts])
-    kept, notified = [], 0
-    for shortfall in shorts:
-        row, intent = shortfall.row, latest.get(shortfall.row.service)
-        late = at - row.since >= TOLD_AFTER
-        if late and intent is not None and intent.state in _WATCHED:
-            late = False  # its watch will notify if needed
-        if late:
-            row = MissingRow(service=row.service, since=row.since, told_at=at)
-            if not _already_reported(intent, row.since):
-                _notify(tx, shortfall, at)
-                notified += 1
-        tx.missing_replicas.put(row)
-        kept.append(row)
-    return kept, notified
+        concerns.close(tx, Topic.NOT_PLACED, name)
+    latest = tx.intents.latest_of([each.name for each in shortfalls])
+    notified = 0
+    for shortfall in shortfalls:
+        intent = latest.get(shortfall.name)
+        if intent is not None and intent.state in _WATCHED:  # its watch will notify if needed
+            found = replace(shortfall, due_at=max(shortfall.due_at, at + TOLD_AFTER))
+        else:
+            found = replace(shortfall, announced=shortfall.due_at <= at and _already_reported(intent, shortfall.since))
+        notified += concerns.report(tx, found)
+    return list(filter(None, (tx.concerns.get(Topic.NOT_PLACED, each.name) for each in shortfalls))), notified
 
 
 def _already_reported(intent: IntentRow | None, since: Micros) -> bool:
@@ -185,23 +173,3 @@ def _already_reported(intent: IntentRow | None, since: Micros) -> bool:
         return False
     deadline = intent.convergence.deadline
     return deadline is not None and intent.moved_at >= max(deadline, since)
-
-
-def _notify(tx: Tx, shortfall: _Shortfall, at: Micros) -> None:
-    minutes = int(seconds(at - shortfall.row.since) // 60)
-    tx.journal.write(
-        topic="notice",
-        actor="autoscaler",
-        subject=shortfall.row.service,
-        severity="error",
-        summary=f"{shortfall.row.service}: {shortfall.ready} of the {shortfall.wanted} requested replicas are ready, "
-        f"for {minutes} minutes (since {rfc3339(shortfall.row.since)}); check the substrate's capacity and their logs",
-        detail={
-            **NoticeKind.NOT_PLACED.opens(shortfall.row.service),
-            "incident": "not_placed",
-            "wanted": shortfall.wanted,
-            "ready": shortfall.ready,
-            "existing": shortfall.existing,
-            "since": rfc3339(shortfall.row.since),
-        },
-    )

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["releases_in_progress"]

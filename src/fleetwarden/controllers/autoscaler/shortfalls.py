@@ -1,4 +1,4 @@
-"""Notifies once when a service's own scaling limits keep it below what its load needs."""
+"""Notifies once when a service's scaling limits or its override keep it below what its load needs."""
 
 from __future__ import annotations
 
@@ -7,23 +7,24 @@ from typing import Final
 
 import numpy as np
 
-from fleetwarden.controllers.autoscaler.lasting_alerts import Description, LastingAlerts
+from fleetwarden.controllers.autoscaler.lasting_conditions import LastingCondition
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.controllers.autoscaler.status import TickSnapshot
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen
+from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store
 
 __all__ = ["ShortfallNotifier"]
 
-_CAUSES: Final = {  # by reason code: the limit and the remedy
-    "at_max": ("max", "raise max"),
-    "skip_cost": ("its cost ceiling", "raise cost.ceiling_per_hour"),
-    "skip_cooldown": ("its cooldown", "lower cooldown_up_s"),
-    "rate_limit": ("behavior.scaleUp", "relax its policies"),
-    "intent_accepted": ("its step", "raise scale_up_step, or relax behavior.scaleUp"),
+_CAUSES: Final = {  # by the code of an evaluation
+    "at_max": Found.LIMIT_MAX,
+    "skip_cost": Found.LIMIT_COST,
+    "skip_cooldown": Found.LIMIT_COOLDOWN,
+    "rate_limit": Found.LIMIT_BEHAVIOR,
+    "skip_override": Found.LIMIT_OVERRIDE,
+    "intent_accepted": Found.LIMIT_STEP,
 }
 _SILENT_REPLICAS: Final = Reason.NOT_PLACED.code
 _NO_EVIDENCE: Final = (
@@ -35,27 +36,26 @@ _NO_EVIDENCE: Final = (
 )
 
 
-class ShortfallNotifier(LastingAlerts):
+class ShortfallNotifier(LastingCondition):
     """Checks each tick's results, under the autoscaler's lease."""
 
     def __init__(self, store: Store) -> None:
-        ended = "is no longer kept from scaling up"
-        super().__init__(store, NoticeKind.SHORTFALL, name="shortfalls", ended=ended, no_evidence=_NO_EVIDENCE)
+        super().__init__(store, Topic.SHORTFALL, _NO_EVIDENCE)
 
     def note(self, tick: TickSnapshot, columns: Seen, services: Mapping[str, Service], fence: LeaseFence) -> None:
         """Raises Fenced or StoreUnavailable."""
         silent = (tick.verdicts.reason == Reason.NOT_PLACED) & (columns.ready >= columns.current)
-        rows = np.flatnonzero((tick.verdicts.raw > tick.verdicts.desired) | silent).tolist()
+        short = (tick.verdicts.raw > tick.verdicts.desired) & (tick.verdicts.reason != Reason.SKIP_STOPPED)
+        rows = np.flatnonzero(short | silent).tolist()
         self.update(tick, rows, services, fence, _describe, lambda row: tick.code(row) in (*_CAUSES, _SILENT_REPLICAS))
 
 
-def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Description:
+def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:
     [evaluation] = evaluations
-    summary = f"{evaluation.service} has not scaled up for {minutes} minutes: {evaluation.reason}"
+    name = evaluation.service
+    reason = Found.KEPT_FROM_SCALING.of(service=name, minutes=minutes, why=evaluation.reason)
     if evaluation.code in _CAUSES:
-        limit, remedy = _CAUSES[evaluation.code]
-        summary = (
-            f"{evaluation.service} has had too few replicas for {minutes} minutes: the load needs {evaluation.raw}, "
-            f"and {limit} limits it to {evaluation.desired}; {remedy}"
-        )
-    return summary, {"cause": evaluation.code, "needed": evaluation.raw, "replicas": evaluation.current}
+        limit = _CAUSES[evaluation.code].of(service=name, count=evaluation.desired)
+        reason = Found.TOO_FEW_REPLICAS.of(service=name, minutes=minutes, needed=evaluation.raw, limit=limit)
+    facts = {"cause": evaluation.code, "needed": evaluation.raw, "replicas": evaluation.current}
+    return Concern(topic=Topic.SHORTFALL, name=name, subject=name, reason=reason, facts=facts)

@@ -17,7 +17,7 @@ from fleetwarden.controllers.autoscaler.report import ServiceEvaluation, describ
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.cooldown import CooldownView
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
-from fleetwarden.domain.autoscaling.tracking.state import TrackingState
+from fleetwarden.domain.autoscaling.tracking.state import SETTLE_US, TrackingState
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, seconds
 from fleetwarden.domain.signals.model import NoSample, Reading
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
@@ -156,8 +156,12 @@ class StatusWriter:
 
         Streaks continue unless the service has scaled since, and no sample is counted twice.
         """
-        rows, last = self._store.read(
-            lambda tx: (rows := tx.autoscale_rows.all(), tx.cooldowns.last_scales(list(rows)))
+        rows, last, intents = self._store.read(
+            lambda tx: (
+                rows := tx.autoscale_rows.all(),
+                tx.cooldowns.last_scales(list(rows)),
+                tx.intents.latest_of(list(rows)),
+            )
         )
         self._known = {
             name: (stored.reason, stored.streak, stored.count, stored.desired)
@@ -174,6 +178,11 @@ class StatusWriter:
             memory.last_used[pairs] = [stored.used.get(signal, 0) for signal in table.pair_signal[pairs]]
             memory.series.usual[pairs] = [_series(stored, signal) for signal in table.pair_signal[pairs]]
             memory.total[row] = stored.current
+            if name in intents and name in last and stored.at <= last[name] + SETTLE_US:
+                # The series of removed replicas outlive them, so the stored sample may still have counted those.
+                intent = intents[name].intent
+                if intent.observed_replicas > intent.desired_replicas == stored.current:
+                    memory.series.fewer_replicas(pairs, intent.observed_replicas, stored.current, last[name])
 
     def forget_others(self, names: Collection[str]) -> None:
         """Remove rows of services that are not evaluated any more."""

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.hosts import profiles_of_present
 from fleetwarden.domain.actions import LeaseFence
+from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.hosts import difference, is_lasting
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "CONSEQUENCE", "HostAgreement"]
 
 CADENCE = "host_agreement"
 CONSEQUENCE = "some services may not be repaired or updated until every host has the same settings"
-_PAGED = "hosts_differ"
+_NAME = "hosts"
 
 
 class HostAgreement:
@@ -34,20 +36,16 @@ class HostAgreement:
 
 def _is_due(tx: Tx) -> bool:
     profiles = profiles_of_present(tx)
-    if tx.facts.get(_PAGED):
+    if tx.concerns.get(Topic.CONFIGURATION, _NAME) is not None:
         return bool(profiles) and not difference(profiles)
     return bool(difference(profiles)) and is_lasting(profiles, tx.now())
 
 
 def _notify(tx: Tx) -> int:
-    differing = difference(profiles_of_present(tx))
-    tx.facts.put(_PAGED, bool(differing))
-    kind = NoticeKind.CONFIGURATION
-    tx.journal.write(
-        topic="notice",
-        actor="configuration",
-        severity="critical" if differing else "info",
-        summary=f"The hosts disagree: {differing}, so {CONSEQUENCE}" if differing else "The hosts agree again",
-        detail={**kind.opens("hosts"), "command": "fleetwarden doctor"} if differing else kind.resolves("hosts"),
-    )
+    if differing := difference(profiles_of_present(tx)):
+        reason = Found.HOSTS_DISAGREE.of(difference=differing, consequence=CONSEQUENCE)
+        concern = Concern(topic=Topic.CONFIGURATION, name=_NAME, reason=reason, severity="critical", verb=Verb.DOCTOR)
+        concerns.report(tx, concern)
+    else:
+        concerns.close(tx, Topic.CONFIGURATION, _NAME, Found.HOSTS_AGREE.of())
     return 1

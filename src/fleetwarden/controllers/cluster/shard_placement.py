@@ -22,6 +22,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.contract.lifecycle import OutcomeEvidence, OutcomeStatus
 from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx
 
@@ -132,11 +133,11 @@ def _notify_failover(tx: Tx, leases: ShardLeases, moves: Mapping[int, str]) -> N
     }
     if lost:
         hosts = ", ".join(sorted(set(map(host_of, lost.values()))))
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.SHARD_FAILOVER,
+            reason=Told.SHARDS_MOVED.of(hosts=hosts, moves=_described({number: moves[number] for number in lost})),
             actor=CADENCE,
             severity="warning",
-            summary=f"the plane on {hosts} stopped renewing its leases: moved "
-            + _described({number: moves[number] for number in lost}),
-            detail={**NoticeKind.SHARD_FAILOVER.detail(), "incident": "shard_failover", "shards": sorted(lost)},
+            facts={"incident": "shard_failover", "shards": sorted(lost)},
         )
+        tx.journal.notify(notice)

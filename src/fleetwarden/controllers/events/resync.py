@@ -17,7 +17,7 @@ import structlog
 from fleetwarden.controllers.events.queue import IngestQueue
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, NotFound
-from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase, Severity
+from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase
 from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.ports.alert_sources import AlertSources, Standing
 from fleetwarden.ports.stores import Store, Tx
@@ -112,7 +112,5 @@ def _ends(tx: Tx, alerts: Sequence[AlertState]) -> list[FleetEvent]:
             original = tx.events.get(state.event_seq).event
         except NotFound:  # it was pruned
             continue
-        over = {"phase": Phase.RESOLVED, "status": "resolved", "severity": Severity.INFO, "ends_at": None}
-        starts_at = None if original.repeating else original.starts_at
-        found.append(msgspec.structs.replace(original, **over, starts_at=starts_at))
+        found.append(original.as_resolved())
     return found

@@ -45,8 +45,8 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.priority import is_urgent
+from fleetwarden.domain.releases.versions import ROLLOUTS, SNAPSHOT
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.versions import ROLLOUTS, SNAPSHOT
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx

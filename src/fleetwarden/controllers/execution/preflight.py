@@ -27,14 +27,14 @@ from fleetwarden.controllers.admission.preconditions import (
 from fleetwarden.controllers.execution.batching import ROW_WAIT_S
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.observation.capture import keep
-from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.applications import call_others_back, needed_snapshots, record_recall
+from fleetwarden.controllers.state import application_turns, releases
+from fleetwarden.controllers.state.authors import record_recall
 from fleetwarden.controllers.state.capacity import competes
-from fleetwarden.controllers.state.failure_streaks import is_retried_scale
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
 from fleetwarden.controllers.state.remedies import begin_remedy
+from fleetwarden.controllers.state.snapshots import needed_snapshots
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
@@ -47,18 +47,19 @@ from fleetwarden.domain.actions import (
     stands_for_intent,
 )
 from fleetwarden.domain.blocks import Block, Cause, Disposition
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import REPORTS, RETRY, NoticeKind
-from fleetwarden.domain.notifications.wording import headline, noun
+from fleetwarden.domain.notices import Notice, Told, act_of, approval_ended_notice
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.rollback import Target, stable
+from fleetwarden.domain.releases.versions import SUPERSEDED
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
 from fleetwarden.domain.rollouts.decisions import halted
-from fleetwarden.domain.rollouts.rollback import Target, stable
-from fleetwarden.domain.rollouts.versions import DATA_STAYS, SUPERSEDED
 from fleetwarden.ports.stores import Tx
 
 __all__ = [
@@ -70,6 +71,7 @@ __all__ = [
     "end_approval",
     "needs_exclusive",
     "outlives_the_calls",
+    "void_approval",
 ]
 
 
@@ -207,7 +209,7 @@ def _fence(
     record_recall(tx, request)
     begin_remedy(tx, started, candidate.service)
     releases.action_began(tx, started)
-    call_others_back(tx, request)
+    application_turns.action_began(tx, started)
     if plan.stepped:
         copies = request.kind == Kind.DEPLOY and candidate.service.capabilities.adopts
         spared = needed_snapshots(tx, request) if copies else ()
@@ -238,7 +240,8 @@ def _end_running_rollout(tx: Tx, by: OutboxRecord, service: Service) -> None:
     if (running := tx.outbox.rollout_of(service.name)) is not None and running.rollout is not None:
         if by.request.kind == Kind.ROLLBACK and by.request.is_manual:
             releases.recalled(tx, service.name)
-        rollout = halted(running.rollout, SUPERSEDED, f"superseded by {by.id}, {noun(by.request.kind)}")
+        reason = Halted.SUPERSEDED_BY_ACTION.of(action=by.id, what=act_of(by.request))
+        rollout = halted(running.rollout, SUPERSEDED, reason)
         end_rollout(tx, running, rollout, service, watch_window_s=0.0)
 
 
@@ -255,20 +258,15 @@ def outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) -> 
 def _notify(tx: Tx, record: OutboxRecord) -> None:
     """Write the `auto_notify` notice with the fence, so that only started actions are announced."""
     request = record.request
-    verb = "would go ahead" if request.dry_run else "goes ahead"
-    reported = RETRY if is_retried_scale(tx, request) else record.id
-    tx.journal.write(
-        topic="notice",
+    code = Told.ACTION_WOULD_BEGIN if request.dry_run else Told.ACTION_BEGUN
+    notice = Notice(
+        kind=NoticeKind.ACTION,
+        reason=code.of(action=act_of(request), purpose=request.reason),
         actor=request.asked_by,
         subject=request.target,
-        summary=f"{headline(request)} {verb}: {request.reason}",
-        detail={
-            **NoticeKind.ACTION.detail(),
-            "decision": show_id("D", record.decision_seq),
-            "action": record.id,
-            REPORTS: [] if DATA_STAYS in request.reason.lower() else [reported],
-        },
+        facts={"decision": show_id("D", record.decision_seq), "action": record.id},
     )
+    tx.journal.notify(notice)
 
 
 def _blocked(tx: Tx, record: OutboxRecord, subject: Subject, block: Block) -> Preflight:
@@ -287,19 +285,16 @@ def _blocked(tx: Tx, record: OutboxRecord, subject: Subject, block: Block) -> Pr
     if not block.final:
         retry_follow_up(tx, ended)
     elif approval is not None and approval.status is ApprovalState.GRANTED:
-        end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {reason}")
+        void_approval(tx, approval, reason)
     return Preflight(result=PreflightResult.ENDED, reason=reason, record=ended)
 
 
 def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str) -> None:
-    """End a granted approval, with a journal entry if it is voided."""
+    """End a granted approval in silence."""
     tx.approvals.move(approval.seq, came_from=approval.status, to=to, note=note)
-    if to is ApprovalState.VOIDED:
-        tx.journal.write(
-            topic="notice",
-            actor="gate",
-            subject=approval.request.target,
-            severity="warning",
-            summary=f"{headline(approval.request)} was approved, but {note} ({approval.id})",
-            detail={**NoticeKind.APPROVAL.detail(), "approval": approval.id},
-        )
+
+
+def void_approval(tx: Tx, approval: ActionApproval, why: str) -> None:
+    """End a granted approval whose action will not run, and notify of that."""
+    end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {why}")
+    tx.journal.notify(approval_ended_notice(approval, Told.APPROVAL_VOIDED, why))

@@ -15,18 +15,20 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.availability.databases import all_dependencies, database_is_healthy
 from fleetwarden.domain.availability.outages import outage_among, restarted_at
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
+from fleetwarden.domain.releases.database_errors import shows_database_outage
+from fleetwarden.domain.releases.revisions import known_from
+from fleetwarden.domain.releases.versions import CHECK_FAILED
 from fleetwarden.domain.rollout_state import CheckState, Rollout
-from fleetwarden.domain.rollouts import checks, relapses
-from fleetwarden.domain.rollouts.database_errors import shows_database_outage
+from fleetwarden.domain.rollouts import relapses
 from fleetwarden.domain.rollouts.decisions import halted
-from fleetwarden.domain.rollouts.revisions import known_from
-from fleetwarden.domain.rollouts.versions import CHECK_FAILED
 from fleetwarden.domain.rollouts.views import View
 from fleetwarden.domain.signals.model import Pair, Reading, Sample
 from fleetwarden.domain.specs.watch import WatchBlock
+from fleetwarden.domain.watches import checks
 from fleetwarden.ports.configuration import ConfigurationSource
 
 __all__ = ["Evidence", "RolloutEvidence"]
@@ -129,7 +131,7 @@ class RolloutEvidence:
             states = checks.polled(rollout.checks, block.checks, readings, replace(poll, excused=excused))
             checked = replace(rollout, checks=states)
             problem = checks.violation(states, block.checks)
-            return halted(checked, CHECK_FAILED, f"a check failed: {problem}") if problem else checked
+            return halted(checked, CHECK_FAILED, Halted.CHECK_HAS_FAILED.of(problem=problem)) if problem else checked
 
         return judge
 

@@ -17,28 +17,33 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import Lock as AdmissionLock
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
+from fleetwarden.controllers.execution.database_policy import off_limits
 from fleetwarden.controllers.execution.preflight import CallPlan, outlives_the_calls
 from fleetwarden.controllers.execution.rollout_evidence import Evidence, RolloutEvidence
 from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, is_forbidden, under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.controllers.state import applications
+from fleetwarden.controllers.state import concerns
+from fleetwarden.controllers.state.application_reports import turn_of
+from fleetwarden.controllers.state.application_turns import take_turns
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
+from fleetwarden.domain.concerns import Topic
 from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import DesiredState, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.reconciliation.recovery import after_horizon, may_still_land
-from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.versions import SUPERSEDED
+from fleetwarden.domain.rollout_state import Rollout, Stage
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts import settling, steps
 from fleetwarden.domain.rollouts.decisions import halted
-from fleetwarden.domain.rollouts.stalls import stall_notice
+from fleetwarden.domain.rollouts.stalls import stall_of
 from fleetwarden.domain.rollouts.stranded import stranded_services
-from fleetwarden.domain.rollouts.versions import SUPERSEDED
 from fleetwarden.domain.rollouts.views import Situation, View
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -277,9 +282,13 @@ class RolloutController:
         ended_since_view = last_ended is not None and last_ended.at > turn.at
         if tx.outbox.open_of(name) is not None or call_may_take_effect or ended_since_view:
             return None
+        if stored.stage is Stage.PULL and stored.halt is None:
+            databases = off_limits(context, record.request, turn.view.databases)
+            if databases != stored.off_limits:  # the view does not reflect that yet
+                return replace(stored, off_limits=databases, wait=wait_for(WaitReason.DATABASE, "be examined"))
         before_policy = turn.evidence.judge(_excusing_restart(stored, record, last_called))
-        others = applications.others(tx, record.request)
-        rollout, held, unapproved = under_policy(context, record, before_policy, others)
+        application = turn_of(tx, record.request)
+        rollout, held, unapproved = under_policy(context, record, before_policy, application)
         situation = Situation(
             now=tx.now(),
             block=turn.service.rollout,
@@ -288,12 +297,12 @@ class RolloutController:
             unapproved=unapproved,
             forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
             revert_needs_approval=_revert_needs_approval(context, record, rollout, turn.evidence),
-            others=others,
+            application=application,
         )
         if self._closing and not rollout.replica:
             situation = replace(situation, held=held or "the plane is stopping")
         is_newly_halted = rollout.halt != before_policy.halt
-        halt_keeps_new_copy = rollout.stopped and others.are_one_way
+        halt_keeps_new_copy = rollout.stopped and application.is_one_way
         if is_newly_halted and turn.service.desired is DesiredState.RUNNING and not halt_keeps_new_copy:
             # The halt would stop a new copy that may be migrating data, so the halt waits until that start is over.
             without_halt, step = steps.next_step(before_policy, turn.view, situation)
@@ -322,13 +331,19 @@ class RolloutController:
             tx.after_commit(self._wakes.waker("action_executor"))  # for the turn of the next member
         if rollout.step is not None:
             horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
-            return tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
-        if ends:
+            stored = tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
+        elif ends:
+            stored = None
             end_rollout(tx, record, rollout, turn.service, self._watch_window_s, turn.view.caveat)
-            applications.join_waiting_rollback(tx, record.request)
             tx.after_commit(self._wakes.reconciler(turn.service.name))
-            return None
-        return tx.outbox.roll(replace(record, rollout=_with_stall_notified(tx, record, rollout)))
+        else:
+            stored = tx.outbox.roll(replace(record, rollout=rollout))
+        _report_stall(tx, record, stored)
+        # A restore may now need the others, and a member whose deploy has ended may have to follow one.
+        may_call_back = ends if record.request.kind == Kind.DEPLOY else changes_stage and not ends
+        if may_call_back and (application := application_of(record.request)) is not None:
+            take_turns(tx, application.id)
+        return stored
 
     def _call(self, record: OutboxRecord, service: Service) -> ActuationCall:
         deadline = self._clock.monotonic() + STEP_S
@@ -394,7 +409,7 @@ class RolloutController:
 
     def _give_up(self, record: OutboxRecord, fence: LeaseFence, service: Service | None) -> None:
         """End the rollout as superseded, without a further step, because this plane cannot act on its workload."""
-        reason = f"{record.request.target} is no longer declared as it was, or this plane no longer acts on it"
+        reason = Halted.NO_LONGER_MANAGED.of(service=record.request.target)
 
         def run(tx: Tx) -> None:
             tx.leases.check(fence)
@@ -438,25 +453,10 @@ def _revert_needs_approval(context: PolicyContext, record: OutboxRecord, rollout
     return rollout.release and rollout.stopped_old and forbids_rollback(context, record)
 
 
-def _with_stall_notified(tx: Tx, record: OutboxRecord, rollout: Rollout) -> Rollout:
-    """Write a notice if the rollout has just stalled, and return the rollout with that notice recorded.
-
-    `record` has the rollout's previous state. A stall that returns with the same reason and no step in between, as
-    after a pause, gets no second notice.
-    """
-    was_stalled = record.rollout is not None and record.rollout.needs_person
-    if rollout.wait is None or not rollout.needs_person or was_stalled:
-        return rollout
-    stall = (rollout.steps, rollout.wait.reason)
-    if stall == rollout.notified:
-        return rollout
-    severity, text = stall_notice(record.request.target, rollout)
-    tx.journal.write(
-        topic="notice",
-        actor=record.request.asked_by,
-        subject=record.request.target,
-        severity=severity,
-        summary=text,
-        detail={**NoticeKind.ROLLOUT.detail(), "action": record.id},
-    )
-    return replace(rollout, notified=stall)
+def _report_stall(tx: Tx, before: OutboxRecord, after: OutboxRecord | None) -> None:
+    """Open or close the concern of a rollout that needs a person. A stall that lasts through a retry is no news."""
+    stall = None if after is None else stall_of(after)
+    if stall is None:
+        concerns.close(tx, Topic.STALLED_ROLLOUT, before.request.target)
+    else:
+        concerns.report(tx, replace(stall, announced=stall_of(before) is not None))

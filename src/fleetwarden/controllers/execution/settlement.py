@@ -7,16 +7,16 @@ dated by its outcome, evidence or settlement, never by the start of the call.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
 
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.drift import record_baseline
+from fleetwarden.controllers.execution.outcome_notices import notify_of_outcome
 from fleetwarden.controllers.observation.capture import CAPTURED
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.authors import goals_reached
 from fleetwarden.controllers.state.capacity import note_allocation
-from fleetwarden.controllers.state.failure_streaks import escalate, is_retried_scale
+from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
 from fleetwarden.controllers.state.versions import note_version
 from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial, retry_follow_up
@@ -25,30 +25,23 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import REPORTS, RETRY, UNCOVERED, NoticeKind
-from fleetwarden.domain.notifications.wording import headline
-from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.decisions import noted
-from fleetwarden.domain.rollouts.outcomes import outcome_of
-from fleetwarden.domain.rollouts.report import failure_cause, failure_report, has_caveat, success_report
-from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.stalls import left_removed
-from fleetwarden.domain.rollouts.versions import (
+from fleetwarden.domain.notices import Notice, Told, act_of
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.releases.revisions import releases_edit
+from fleetwarden.domain.releases.versions import (
     ABORTED,
-    BACKUP_LATER,
     CHECK_FAILED,
     FORBIDDEN,
     JOB_FAILED,
     MEMBER_FAILED,
     NOT_UP,
     ROLLOUTS,
-    SIDE_EFFECT,
-    SUPERSEDED,
-    UNRESTORED,
-    UNSAVED,
     failed_by,
     not_up,
 )
+from fleetwarden.domain.rollout_state import Rollout
+from fleetwarden.domain.rollouts.decisions import noted, notes_from
+from fleetwarden.domain.rollouts.outcomes import outcome_of
 from fleetwarden.ports.stores import ExecutionDraft, Tx
 
 __all__ = ["end_record", "end_rollout", "outbox_end", "unfence"]
@@ -87,7 +80,7 @@ def end_record(
     ended = tx.outbox.finish(
         record.seq, came_from=record.state, to=to, outcome=outcome, settled_by=settled_by, note=note
     )
-    request = record.request
+    request, outcome = record.request, ended.outcome or outcome  # the store has worded its notes
     tx.executions.append(
         ExecutionDraft(
             action_seq=record.seq,
@@ -101,6 +94,7 @@ def end_record(
             dry_run=outcome.dry_run or request.dry_run,
             code=outcome.code,
             detail=outcome.detail,
+            output=outcome.output,
             started_at=record.started_at,
             finished_at=tx.now(),
             evidence=_evidence(tx, record, outcome, settled_by),
@@ -120,7 +114,7 @@ def end_record(
     if to is OutboxState.SUCCEEDED:
         goals_reached(tx, record)
     record_ended(tx, record, to, deadline_s=converge_s)
-    _notify(tx, record, to, outcome, settled_by)
+    notify_of_outcome(tx, record, to, outcome, settled_by)
     if to is OutboxState.FAILED and not (outcome.dry_run or request.dry_run):
         escalate(tx, record, outcome)
         retry_follow_up(tx, ended)
@@ -161,7 +155,7 @@ def end_rollout(
     tx: Tx, record: OutboxRecord, rollout: Rollout, service: Service | None, watch_window_s: float, caveat: str = ""
 ) -> None:
     """Store the final state of a rollout that has no step in flight, and end its action."""
-    outcome, rollout = outcome_of(record.request, rollout, caveat), noted(rollout, caveat)
+    outcome, rollout = outcome_of(record.request, rollout, caveat), noted(rollout, *notes_from(caveat))
     record = tx.outbox.roll(replace(record, rollout=replace(rollout, wait=None)))
     sole_writer = service is not None and service.capabilities.sole_writer
     end_record(tx, record, outbox_end(outcome), outcome, watch_window_s=watch_window_s, sole_writer=sole_writer)
@@ -173,19 +167,16 @@ def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:
     releases.action_ended(tx, record, None)
     if not record.note:
         request = record.request
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.ACTION,
+            reason=Told.ACTION_NOT_BEGUN.of(action=act_of(request), why=reason),
             actor=request.asked_by,
             subject=request.target,
             severity="warning",
-            summary=f"{headline(request)} did not start and will be tried again: {reason} ({record.id})",
-            detail={
-                **NoticeKind.ACTION.detail(),
-                "action": record.id,
-                "code": NotCalled.code,
-                "state": OutboxState.PREPARED.value,
-            },
+            ref=record.id,
+            facts={"action": record.id, "code": NotCalled.code, "state": OutboxState.PREPARED.value},
         )
+        tx.journal.notify(notice)
 
 
 def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -> Mapping[str, JsonValue]:
@@ -196,58 +187,3 @@ def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -
     if settled_by:
         evidence["settled_by"] = settled_by
     return evidence
-
-
-def _severity_and_label(to: OutboxState, outcome: Outcome) -> tuple[str, str]:
-    severity, label = {
-        OutboxState.SUCCEEDED: ("info", "is done"),
-        OutboxState.SIMULATED: ("info", "was simulated, and nothing was changed"),
-        OutboxState.FAILED: ("error", "failed"),
-        OutboxState.RECOVERY_PENDING: ("critical", "has an unknown outcome"),
-    }[to]
-    if to is OutboxState.SUCCEEDED and UNRESTORED in outcome.evidence:
-        severity, label = "error", "is done in part"
-    elif to is OutboxState.SUCCEEDED and UNSAVED in outcome.evidence:
-        severity = "warning"
-    elif to is OutboxState.FAILED and failed_by(outcome, SUPERSEDED):
-        severity, label = "info", "was cancelled"
-    elif outcome.code == BACKUP_LATER:
-        severity, label = "info", "was postponed"
-    return severity, label
-
-
-def _notify(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:
-    request = record.request
-    severity, label = _severity_and_label(to, outcome)
-    summary = f"{headline(request)} {label}"
-    if record.rollout is not None and to is OutboxState.SUCCEEDED:
-        summary = success_report(summary, record.rollout)
-    elif (report := failure_report(record.rollout, outcome)) not in ("", f"restarted {request.params.get('replica')}"):
-        summary += f": {report}"
-    unknown, kind = to is OutboxState.RECOVERY_PENDING, NoticeKind.ACTION.detail()
-    if left := record.rollout and to is OutboxState.FAILED and left_removed(record.rollout):
-        summary = f"{request.target} is down: {left}. Cause: {failure_cause(record.rollout, outcome)}"
-        severity, kind = "critical", {**kind, UNCOVERED: True}
-    elif request.kind == Kind.DEPLOY and not has_caveat(record.rollout, outcome):
-        kind = {**kind, REPORTS: [record.id]}
-    elif to is OutboxState.FAILED and is_retried_scale(tx, request):
-        kind = {**kind, REPORTS: [RETRY]}
-    if unknown:
-        summary += ". It is not retried. Unless an observation settles it, check the service and record the outcome"
-        command = f"fleetwarden recover settle {record.id} --as succeeded|failed --reason TEXT"
-        kind = {**NoticeKind.UNKNOWN_OUTCOME.opens(record.id), "command": command}
-    detail = {"action": record.id, "code": outcome.code, "state": to.value}
-    write = partial(tx.journal.write, actor=settled_by or request.asked_by, subject=request.target)
-    if settled_by:
-        write(topic="recovery", severity=severity, summary=f"{summary} ({record.id})", detail=detail)
-    else:
-        write(topic="notice", severity=severity, summary=f"{summary} ({record.id})", detail={**kind, **detail})
-    if harm := outcome.evidence.get(SIDE_EFFECT):
-        kind = {**NoticeKind.ACTION.detail(), UNCOVERED: True}
-        write(topic="notice", severity="error", summary=f"{harm} ({record.id})", detail={**kind, **detail})
-    if record.state is OutboxState.RECOVERY_PENDING and not unknown:
-        write(
-            topic="notice",
-            summary=f"{headline(request)}, whose outcome was unknown, {label} ({record.id})",
-            detail={**NoticeKind.UNKNOWN_OUTCOME.resolves(record.id), **detail},
-        )

@@ -12,7 +12,7 @@ import msgspec
 from fleetwarden.controllers.admission import preconditions
 from fleetwarden.controllers.admission.context import PolicyContext, PolicyInputs
 from fleetwarden.controllers.admission.gate import draft_of
-from fleetwarden.controllers.execution.preflight import end_approval
+from fleetwarden.controllers.execution.preflight import void_approval
 from fleetwarden.controllers.execution.settlement import end_record, outbox_end
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import (
@@ -28,8 +28,8 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.notices import Notice, Told, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.wording import headline
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import (
     CADENCE,
@@ -295,13 +295,14 @@ def _busy(block: Block) -> Conflict:
 def _notify(tx: Tx, record: OutboxRecord, by: str) -> None:
     """Write the `auto_notify` notice, in the claim's transaction."""
     request = record.request
-    tx.journal.write(
-        topic="notice",
+    notice = Notice(
+        kind=NoticeKind.ACTION,
+        reason=Told.ACTION_BEGUN.of(action=act_of(request), executor=by, purpose=request.reason),
         actor=by,
         subject=request.target,
-        summary=f"{headline(request)} goes ahead, executed by {by}: {request.reason}",
-        detail={**NoticeKind.ACTION.detail(), "decision": show_id("D", record.decision_seq), "action": record.id},
+        facts={"decision": show_id("D", record.decision_seq), "action": record.id},
     )
+    tx.journal.notify(notice)
 
 
 def _refused(tx: Tx, action: ExternalAction, ruling: Ruling) -> Refused:
@@ -309,7 +310,7 @@ def _refused(tx: Tx, action: ExternalAction, ruling: Ruling) -> Refused:
     permanent = ruling.verdict is Verdict.QUEUE_APPROVAL or ruling.permanent
     approval = action.approval
     if permanent and approval is not None and approval.status is ApprovalState.GRANTED:
-        end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {ruling.reason}")
+        void_approval(tx, approval, ruling.reason)
     named = show_id("D", action.decision.seq)
     return Refused(
         f"{named} cannot be claimed now: {ruling.reason}",

@@ -6,21 +6,24 @@ neither repeats nor loses a notice.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import partial
+
+from msgspec.structs import replace
 
 from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.observation.circuit_breaker import known_storms
 from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.identifiers import SECOND, Micros, show_id
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import lifecycle, notifying, summary
 from fleetwarden.domain.incidents.evidence import cause_and_output
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident, Remedy
-from fleetwarden.domain.notifications.kinds import REPORTS
-from fleetwarden.domain.redaction import split_output
-from fleetwarden.domain.rollouts.names import named
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.releases.names import named
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]
@@ -94,50 +97,28 @@ def _update(tx: Tx, group: Group, assigned: Mapping[str, int], now: Micros) -> N
     if severity:
         text = summary.notification_text(incident, group)
         incident = lifecycle.notified(incident, group, severity, now)
-        _notify(tx, incident, severity, text)
+        _notify(
+            tx, incident, severity, Told.INCIDENT_GOES_ON.of(service=incident.subject, state=text.removesuffix("."))
+        )
     tx.incidents.put(incident)
     joined = [fault.service for fault in group.faults if assigned.get(fault.service) != incident.seq]
     tx.faults.assign(joined, incident.seq)
     for other in group.incidents[1:]:
         after = tx.incidents.put(lifecycle.merged(other, incident, now))
         title = named(incident.title, incident_names(tx, [incident])[incident.seq])
-        _notify(tx, after, "info", f"{other.subject or other.id} is now part of a wider incident: {title}")
+        _notify(tx, after, "info", Told.INCIDENT_MERGED.of(service=other.subject or other.id, title=title))
 
 
 def _resolve(tx: Tx, group: Group, now: Micros) -> None:
     """Close the incidents of a group that has no fault and no open breaker left."""
     for incident in group.incidents:
         after = tx.incidents.put(with_ledger(tx, lifecycle.resolved(incident, now)))
-        _notify(tx, after, "info", f"Resolved: {after.title}")
+        _notify(
+            tx, after, "info", Told.INCIDENT_RESOLVED.of(service=after.subject, title=after.title.removesuffix("."))
+        )
 
 
-def _reported(tx: Tx, incident: Incident) -> Iterator[str]:
-    """Yield the ids of the quarantines and actions that the incident's notice reports.
-
-    These belong to the failed release, and their own notices would only repeat the cause of the incident.
-    """
-    if not (incident.release and incident.subject):
-        return
-    for release in tx.releases.of(incident.subject).releases:
-        if release.action_seq != incident.release:
-            continue
-        for quarantine in tx.quarantines.standing([incident.subject]):
-            if quarantine.watch_seq == release.watch_seq and _is_in_cause(quarantine.reason, incident):
-                yield quarantine.id
-        if release.failure is not None and _is_in_cause(release.failure.text, incident):
-            yield show_id("X", incident.release)
-            is_single_service = not release.members
-            if is_single_service and release.rollback is not None and release.rollback.action_seq:
-                yield show_id("X", release.rollback.action_seq)
-
-
-def _is_in_cause(reason: str, incident: Incident) -> bool:
-    """Whether the cause of the incident contains this reason, apart from any output that the reason quotes."""
-    without_output, _ = split_output(reason)
-    return without_output in incident.cause
-
-
-def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
+def _notify(tx: Tx, incident: Incident, severity: str, reason: Reason) -> None:
     """Write a notice about an incident to the journal.
 
     Do nothing if the incident was never notified, so that people do not hear only of its end.
@@ -148,26 +129,25 @@ def _notify(tx: Tx, incident: Incident, severity: str, text: str) -> None:
     approval = step if step is not None and step.action is Remedy.APPROVE else None
     closed = incident.resolved_at is not None
     cause, output = cause_and_output(incident)
-    tx.journal.write(
-        topic="notice",
+    notice = Notice(
+        kind=NoticeKind.INCIDENT,
+        reason=reason if closed else replace(reason, args={**reason.args, "cause": cause}),
         actor="incident",
         subject=incident.subject,
         severity=severity,
-        summary=text.removesuffix("."),
-        detail={
+        key=incident.key,
+        closed=closed,
+        command="" if step is None else step.command,
+        link=f"/incidents/{incident.id}",
+        facts={
             "incident": "incident",
             "id": incident.id,
-            "key": incident.key,
-            "closed": closed,
-            "link": f"/incidents/{incident.id}",
             "type": incident.kind.value,
             "services": [each.name for each in incident.services[:NAMED_MAX]],
             "groups": list(incident.groups),
-            "cause": "" if closed else cause,
             "output": "" if closed else output,
             "blocked_by": incident.blocked_by if approval is None else "",
-            REPORTS: [] if closed else [*_reported(tx, incident), *incident.storms],
-            "command": "" if step is None else step.command,
             "approval": "" if approval is None else approval.ref,
         },
     )
+    tx.journal.notify(notice)

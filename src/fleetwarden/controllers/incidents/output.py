@@ -52,7 +52,7 @@ class OutputReader:
             run = (replica.id, replica.identity, replica.restarts)
             if self._read.get(name) != run:
                 self._read[name] = run
-                found[name] = replace(fault, output=self._output(services[name], replica) or fault.output)
+                found[name] = replace(fault, output=_more_telling(fault.output, self._output(services[name], replica)))
         return found
 
     def _output(self, service: Service, failed: ObservedInstance) -> Output | None:
@@ -60,16 +60,16 @@ class OutputReader:
 
         A rollback may have replaced the replica since it was observed. Then use the lines that the rollback saved.
         """
-        captured = self._captures.of_replica(service, failed.id)
+        # The platform has restarted the replica after a crash, and the replica runs again or is in a crash loop.
+        was_restarted = failed.restarts > 0 and (failed.incurable or failed.status is not InstanceStatus.DOWN)
+        captured = self._captures.of_replica(service, failed.id, crashed=was_restarted)
         was_replaced = bool(failed.version) and any(each["version"] not in ("", failed.version) for each in captured)
         if was_replaced:
             kept = self._store.read(lambda tx: _kept_by_rollback(tx, service.name))
             captured = [each for each in kept if (each["id"], each["version"]) == (failed.id, failed.version)]
-        capture = next((each for each in captured if each["lines"]), None)
+        capture = next((each for each in captured if each["lines"] or each.get("warnings")), None)
         if capture is None:
             return None
-        # The platform has restarted the replica after a crash, and the replica runs again or is in a crash loop.
-        was_restarted = failed.restarts > 0 and (failed.incurable or failed.status is not InstanceStatus.DOWN)
         return Output(
             service=service.name,
             replica=failed.id,
@@ -77,7 +77,16 @@ class OutputReader:
             lines=tuple(line[:LINE_MAX].replace("\0", "") for line in capture["lines"][-LINES_MAX:]),
             ended=capture["ended"],
             restarted=was_restarted and not capture["ended"],
+            warnings=tuple(capture.get("warnings", ())),
         )
+
+
+def _more_telling(known: Output | None, later: Output | None) -> Output | None:
+    """Return the later output, unless the known one shows a crash and the later one is of a run that goes on."""
+    if known is None or later is None:
+        return later or known
+    is_same_version = known.version == later.version
+    return known if is_same_version and known.shows_crash and not later.shows_crash else later
 
 
 def _replica_to_read(fault: Fault, observed: ObservedService) -> ObservedInstance | None:
@@ -91,7 +100,14 @@ def _replica_to_read(fault: Fault, observed: ObservedService) -> ObservedInstanc
         candidates += [each for each in stalled if not _is_stopped_for_snapshot(each)]
     if fault.output is None:  # a replica of the failed release may run again, and a rollback would remove its log
         candidates += [each for each in observed.instances if each.restarts and each.version == fault.failed_version]
+    if fault.is_overdue or fault.failed_version is not None:  # only its platform's warnings explain a pending replica
+        candidates += [each for each in observed.instances if _is_pending(each)]
     return candidates[0] if candidates else None
+
+
+def _is_pending(replica: ObservedInstance) -> bool:
+    """Whether a replica is starting, and its program does not run yet."""
+    return replica.status is InstanceStatus.STARTING and not (replica.starting_since or replica.pid)
 
 
 def _is_stopped_for_snapshot(replica: ObservedInstance) -> bool:

@@ -13,21 +13,21 @@ import structlog
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
+from fleetwarden.controllers.incidents import warnings
 from fleetwarden.controllers.incidents.output import OutputReader
-from fleetwarden.controllers.incidents.single_warnings import warn_of_crashes, warn_of_lost_data, warn_of_presumed_jobs
 from fleetwarden.controllers.incidents.situations import situations
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.reconciler.controller import ReconcileStatus
+from fleetwarden.controllers.state.concerns import ConcernTracker
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.availability.crash_loops import crashes_often
 from fleetwarden.domain.availability.judgement import Availability, has_failed, judge
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage, continued
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.concerns import Concern
 from fleetwarden.domain.fleet import (
     InvalidEntry,
     Mode,
-    ObservedInstance,
     ObservedService,
     Service,
     ServiceStatus,
@@ -79,9 +79,8 @@ class FaultRecorder:
         self._delays = delays
         self.has_suspects = False  # whether the last pass found a service that has a fault, or may get one
         self._shortages: dict[str, Shortage] = {}
-        self._warned: set[tuple[str, str]] = set()  # presumed jobs, by name and uid
-        self._lost_data: dict[str, Micros] = {}  # by service: the start that was reported
-        self._crashing: set[str] = set()  # the services whose crashes were reported
+        self._presumed_jobs: list[str] = []
+        self._concerns = ConcernTracker(store, warnings.TOPICS)
 
     def run(self) -> int:
         """Make one pass, and return the number of faults that changed. Raises StoreUnavailable or Fenced."""
@@ -90,8 +89,7 @@ class FaultRecorder:
         self._outputs.forget_ended(known)
         statuses = None if self._statuses is None else _without_outdated_blocks(self._statuses(), seen)
         maybe_overdue = self._follow_shortages(files, seen, statuses or {})
-        self._report_lost_data(seen)
-        self._report_crashes(files, seen, known)
+        self._report_concerns(files, seen, known)
         names = {*known, *escalated, *maybe_overdue, *_suspects(statuses or {}, seen, files.fleet.services)}
         self.has_suspects = bool(names or self._shortages)
         fence = self._lease() if names and not files.fleet.error else None
@@ -107,26 +105,22 @@ class FaultRecorder:
             self._store.transact("service_faults", partial(_write, fence, changed, handled_escalations))
         return len(changed)
 
-    def _report_lost_data(self, seen: Mapping[str, ObservedService]) -> None:
-        """Warn once each time that a service seems to have started without its data."""
-        lost = {name: each.lost_data_at for name, each in seen.items() if each.lost_data_at is not None}
-        new = [seen[name] for name, at in lost.items() if self._lost_data.get(name) != at]
-        if new:
-            self._store.transact("lost_data", lambda tx: warn_of_lost_data(tx, new))
-        self._lost_data = lost
-
-    def _report_crashes(
+    def _report_concerns(
         self, files: Configuration, seen: Mapping[str, ObservedService], known: Mapping[str, Fault]
     ) -> None:
-        """Warn once of each live service that keeps crashing, but too rarely to have a fault."""
-        crashing = dict(_crashing(seen))
-        self._crashing.intersection_update(crashing)  # forget the services that no longer crash
+        """Warn of what opens no incident. A concern stays open while its service cannot be observed."""
         services = files.fleet.services
-        unreported = [name for name in crashing if name not in self._crashing and name not in known]
-        live = [name for name in unreported if name in services and self._is_live(services[name])]
-        if live:
-            self._store.transact("crashes", lambda tx: warn_of_crashes(tx, {name: crashing[name] for name in live}))
-            self._crashing.update(live)
+        found = [warnings.presumed_job(name, seen[name]) for name in self._presumed_jobs]
+        for name, observed in seen.items():
+            is_left_alone = name in known or name not in services or not self._is_live(services[name])
+            found += warnings.found_in(name, observed, is_left_alone=is_left_alone)
+
+        def has_judged(concern: Concern) -> bool:
+            if (observed := seen.get(concern.subject)) is not None:
+                return observed.status is not ServiceStatus.UNKNOWN
+            return bool(seen) and concern.subject not in files.last_good_fleet.services
+
+        self._concerns.update(found, has_judged)
 
     def _is_live(self, service: Service) -> bool:
         """Whether the plane executes actions on this service for real."""
@@ -142,19 +136,18 @@ class FaultRecorder:
     ) -> list[str]:
         """Update the shortages of replicas, and return the services whose shortage may be overdue.
 
-        Also warn of workloads that are taken for jobs, since the same judgement finds those.
+        Also note the workloads that are taken for jobs, since the same judgement finds those.
         """
         current = self._not_simply_up(files, seen, statuses)
         if not current:
-            self._shortages = {}
+            self._shortages, self._presumed_jobs = {}, []
             return []
         declared = [name for name in current if name in files.fleet.services]
         now, fleet = self._store.read(lambda tx: (tx.now(), effective_configuration(tx, files, declared).fleet))
         judged = {name: judge(fleet.services.get(name), observed) for name, observed in current.items()}
         after = {name: continued(self._shortages.get(name), judged[name], current[name], now) for name in current}
         self._shortages = {name: shortage for name, shortage in after.items() if shortage is not None}
-        jobs = {(name, seen[name].uid) for name, found in judged.items() if found is Availability.PRESUMED_JOB}
-        self._report_presumed_jobs(jobs)
+        self._presumed_jobs = [name for name, found in judged.items() if found is Availability.PRESUMED_JOB]
         return [name for name, each in self._shortages.items() if each.seen_at - each.since >= OUTAGE_MIN]
 
     def _not_simply_up(
@@ -179,13 +172,6 @@ class FaultRecorder:
             elif observed is not None:
                 found[name] = observed
         return found
-
-    def _report_presumed_jobs(self, jobs: set[tuple[str, str]]) -> None:
-        """Warn once of each workload, given by name and uid, that has exited and is taken for a job."""
-        new = sorted(jobs - self._warned)
-        if new:
-            self._store.transact("presumed_jobs", lambda tx: warn_of_presumed_jobs(tx, new))
-        self._warned = jobs
 
     def _assessed(
         self,
@@ -234,17 +220,6 @@ def _without_outdated_blocks(
 def _is_known_since(observed: ObservedService | None, at: Micros) -> bool:
     """Whether the observation is later than `at`, and its status is known."""
     return observed is not None and observed.observed_at > at and observed.status is not ServiceStatus.UNKNOWN
-
-
-def _crashing(seen: Mapping[str, ObservedService]) -> Iterator[tuple[str, ObservedInstance]]:
-    """Yield each replica that keeps crashing, with its service's name."""
-    for name, observed in seen.items():
-        if observed.recycling:  # this worker also exits by design, so short runs do not show that it crashes
-            continue
-        for each in observed.instances:
-            uptime = observed.observed_at - (each.started_at or 0)
-            if each.crashes and crashes_often(each.crashes, each.crashed_after_s, uptime):
-                yield name, each
 
 
 def _suspects(

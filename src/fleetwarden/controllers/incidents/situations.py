@@ -9,9 +9,10 @@ from msgspec.structs import replace
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.preconditions import postponed
 from fleetwarden.controllers.observation.from_alerts import SOURCE as FROM_ALERTS
-from fleetwarden.controllers.state.applications import parts_of, split_of
+from fleetwarden.controllers.state.application_reports import parts_of, reported, split_of
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.rollback_facts import rollback_facts
+from fleetwarden.controllers.state.symptoms import alerts_behind
 from fleetwarden.domain.actions import ActionApproval, ActionExecution, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.availability.judgement import has_failed
 from fleetwarden.domain.availability.outages import Shortage, outage_among
@@ -27,13 +28,13 @@ from fleetwarden.domain.incidents.rollout_status import (
     status_of,
 )
 from fleetwarden.domain.incidents.situation import REPAIRS, Escalation, Situation, failed_at
-from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, Phase
+from fleetwarden.domain.lifecycles import ApprovalState, Course, OutboxState, Phase
 from fleetwarden.domain.reconciliation.planner import with_evidence
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import History, Origin, Release, running_revisions
-from fleetwarden.domain.rollouts.rollback import as_observed
-from fleetwarden.domain.rollouts.rollback_decision import decide
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.releases import versions
+from fleetwarden.domain.releases.history import History, Origin, Release, running_revisions
+from fleetwarden.domain.releases.rollback import as_observed
+from fleetwarden.domain.releases.rollback_decision import decide
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.pages import Page
@@ -266,7 +267,14 @@ def _with_history(tx: Tx, situation: Situation, history: History, declared: Mapp
     """Add the latest release, any split of the application, and whether the declared version failed to deploy."""
     never_ready = (each for each in history.releases if each.is_deploy and not each.ready_at)
     undeployed = any(each.revision.version == situation.service.version for each in never_ready)
-    return replace(situation, latest=history.latest, split=split_of(tx, history, declared), undeployed=undeployed)
+    application = None if history.current is None else reported(tx, history.current.application)
+    return replace(
+        situation,
+        latest=history.latest,
+        split=split_of(tx, history, declared),
+        goes_back=application is not None and application.record.course is Course.BACK,
+        undeployed=undeployed,
+    )
 
 
 def _with_failed_release(
@@ -286,6 +294,7 @@ def _with_failed_release(
         situation,
         release=release,
         remedy=decide(rollback_facts(tx, history, release, service, observed)),
+        alerts=tuple(alerts_behind(tx, history, release)),
         backup_at=_backup_at(tx, release) if release.unrestored else None,
         beside_job=_has_member_with_job(release, records),
     )
@@ -320,7 +329,7 @@ def _backup_at(tx: Tx, release: Release) -> Micros | None:
 
     In a release of several services, the deploy of any member may have made the backup.
     """
-    members = parts_of(tx, release.application, release.members).values() if release.application else ()
+    members = parts_of(tx, release).values()
     deploy_seqs = [each.action_seq for each in (release, *members) if each.action_seq]
     for seq in deploy_seqs:
         # `get` would raise if the record has been pruned. This query then returns an older record, or none.
@@ -332,8 +341,8 @@ def _backup_at(tx: Tx, release: Release) -> Micros | None:
 
 def _has_member_with_job(release: Release, records: Mapping[str, OutboxRecord]) -> bool:
     """Whether any service that is updated together with this release is still rolling out, and has begun a job."""
-    open_actions = (records[name] for name in release.members if name in records)
-    of_release = (each for each in open_actions if (each.request.application or {}).get("id") == release.application)
+    open_actions = (each for each in records.values() if each.request.application)
+    of_release = (each for each in open_actions if each.request.application["id"] == release.application)
     return any(each.rollout is not None and has_begun_job(each.rollout) for each in of_release)
 
 
@@ -343,9 +352,7 @@ def _shared_approval(tx: Tx, release: Release, declared: Collection[str]) -> Act
     Those services are rolled back together, so one approval covers them all. Return None if there is no such approval
     for a service that is still `declared`.
     """
-    if not release.application:
-        return None
-    rollbacks = (each.rollback for each in parts_of(tx, release.application, release.members).values())
+    rollbacks = (each.rollback for each in parts_of(tx, release).values())
     requested = (tx.approvals.get(each.approval_seq) for each in rollbacks if each and each.approval_seq)
     pending = (each for each in requested if each.status is ApprovalState.PENDING)
     return next((each for each in pending if each.request.target in declared), None)

@@ -12,9 +12,10 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Entry, Incident
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
+from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.rollouts.report import failure_report
-from fleetwarden.domain.rollouts.watch import WatchStatus
 from fleetwarden.domain.sentences import clipped
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
 
@@ -65,29 +66,30 @@ def _tried(tx: Tx, record: OutboxRecord) -> Entry:
     """Return the line of the timeline for an action and its result."""
     request, outcome = record.request, record.outcome
     by = f" by {request.asked_by}" if request.is_manual else ""
-    text = clipped(f"{_described(request)}{by} {_result(tx, record)}", 300)
+    result, cause = _result(tx, record)
+    text = clipped(f"{_described(request)}{by} {result}", 300)
     is_real_rollback = request.kind == Kind.ROLLBACK and not request.dry_run
     if is_real_rollback and outcome is not None and outcome.ok and outcome.detail:
         # The detail of a successful rollback warns of what a person still has to do.
         text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)
-    return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id)
+    return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id, cause=cause)
 
 
-def _result(tx: Tx, record: OutboxRecord) -> str:
-    """Return how an action has ended, as words that follow its name."""
+def _result(tx: Tx, record: OutboxRecord) -> tuple[str, Reason | None]:
+    """Return how an action has ended, as words that follow its name, and the cause if it has failed."""
     outcome = record.outcome
     if record.request.dry_run:
-        return "only simulated (dry run)"
+        return "only simulated (dry run)", None
     if record.state in OPEN_RECORDS:
-        return "has an unknown outcome" if outcome is not None and outcome.unknown_outcome else "is in progress"
+        return "has an unknown outcome" if outcome is not None and outcome.unknown_outcome else "is in progress", None
     if outcome is None:
-        return f"did not start: {record.note}"
+        return f"did not start: {record.note}", None
     if not outcome.ok:
-        return f"failed: {failure_report(record.rollout, outcome) or outcome.code}"
+        return "failed", failure_report(record.rollout, outcome)
     watch = tx.watches.of_action(record.seq)
     if watch is not None and watch.status is WatchStatus.FAILED:
-        return f"was done, then failed: {watch.reason}"
-    return "was done"
+        return "was done, then failed", watch.failure or untyped(watch.reason)
+    return "was done", None
 
 
 def _approval(approval: ActionApproval) -> Iterator[Entry]:

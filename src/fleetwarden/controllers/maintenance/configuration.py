@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
+from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.config_snapshots import file_fact, remember_policy, remember_registry
+from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.errors import Problem, Refused
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CADENCE", "ConfigurationMonitor"]
 
 CADENCE = "configuration_monitor"
+NAMED_MAX = 20
+PROBLEM_CHARACTERS_MAX = 900
 
 
 class OptionalFile(Protocol):
@@ -38,11 +44,12 @@ class ConfigurationMonitor:
         self, store: Store, source: ConfigurationSource, registry_path: str, files: Sequence[OptionalFile] = ()
     ) -> None:
         self._registry_path = registry_path
+        self._folder = digest(registry_path)
         self._store = store
         self._source = source
         self._files = {file_fact(file.name, registry_path): file for file in files}
         self._handled: Configuration | None = None
-        self._notified: set[tuple[str, str, str]] = set()
+        self._reported: list[Concern] = []
         self._texts: dict[str, str | None] = {}
 
     def resume(self) -> None:
@@ -56,12 +63,8 @@ class ConfigurationMonitor:
         """Raises StoreUnavailable; the next pass then tries again."""
         current = self._source.current()
         edited = {fact: file.text for fact, file in self._files.items() if file.text != self._texts.get(fact)}
-        rejections = _rejections(current) | {
-            ("error", file.name, f"{problem}; {file.stays}")
-            for file in self._files.values()
-            for problem in file.problems[:1]
-        }
-        if current is self._handled and not edited and rejections == self._notified:
+        rejections = list(self._rejections(current))
+        if current is self._handled and not edited and rejections == self._reported:
             return
 
         def write(tx: Tx) -> None:
@@ -73,49 +76,60 @@ class ConfigurationMonitor:
                     tx.facts.put(fact, text or "")
                 except Refused:  # too large; an older text must not stand in for it
                     tx.facts.put(fact, "")
-            for severity, subject, summary in sorted(rejections - self._notified):
-                tx.journal.write(
-                    topic="notice",
-                    actor="plane",
-                    subject=subject,
-                    severity=severity,
-                    summary=summary[:1000],
-                    detail=NoticeKind.CONFIGURATION.opens(subject),
-                )
-            self._resolve(tx, {subject for _, subject, _ in rejections})
+            for concern in rejections:
+                concerns.report(tx, concern)
+            invalid = {each.name for each in rejections}
+            for concern in tx.concerns.open(Topic.CONFIGURATION):
+                if concern.name not in invalid and self._is_own(concern):
+                    concerns.close(tx, Topic.CONFIGURATION, concern.name)
 
         self._store.transact("configuration", write)
-        self._handled, self._notified = current, rejections
+        self._handled, self._reported = current, rejections
         self._texts |= edited
 
-    def _resolve(self, tx: Tx, invalid: set[str]) -> None:
-        """Resolve the alerts of corrected files. The invalid ones are stored, since a restart may come in between."""
-        fact = file_fact("rejections", self._registry_path)
-        before = set(tx.facts.get(fact) or ())
-        for subject in sorted(before - invalid):
-            tx.journal.write(
-                topic="notice",
-                actor="plane",
-                subject=subject,
-                summary=f"{subject} is valid again",
-                detail=NoticeKind.CONFIGURATION.resolves(subject),
-            )
-        if invalid != before:
-            tx.facts.put(fact, sorted(invalid))
+    def _is_own(self, concern: Concern) -> bool:
+        """Whether the concern is about a file in this plane's folder. Other planes read their own copies."""
+        return bool(concern.subject) and concern.facts.get("folder", self._folder) == self._folder
+
+    def _rejections(self, configuration: Configuration) -> Iterator[Concern]:
+        """Yield one concern for each file that is rejected in whole or in part."""
+        found: dict[str, Reason | None] = {"registry": _registry_problem(configuration.fleet)}
+        if configuration.policy_problems:
+            found["policy"] = Found.POLICY_INVALID.of(problem=_clipped(configuration.policy_problems[0]))
+        for file in self._files.values():
+            for problem in file.problems[:1]:
+                found[file.name] = Found.FILE_INVALID.of(
+                    service=file.name, problem=_clipped(problem), fallback=file.stays
+                )
+        for name, reason in found.items():
+            if reason is not None:
+                yield Concern(
+                    topic=Topic.CONFIGURATION,
+                    name=name,
+                    subject=name,
+                    reason=reason,
+                    severity="critical" if reason.code == Found.REGISTRY_UNUSABLE else "error",
+                    occurrence=digest(reason),
+                    facts={"folder": self._folder},
+                )
 
 
-def _rejections(configuration: Configuration) -> set[tuple[str, str, str]]:
-    """Severity, subject and summary: one for each kind of rejection, however many entries it affects."""
-    fleet, found = configuration.fleet, set()
-    if configuration.policy_problems:
-        found.add(("error", "policy", f"using the last good policy: {configuration.policy_problems[0]}"))
+def _registry_problem(fleet: Fleet) -> Reason | None:
+    """Return the worst problem of the registry, however many entries it affects."""
+    unscaled = ", ".join(
+        sorted(name for name, each in fleet.services.items() if each.scaling_error is not None)[:NAMED_MAX]
+    )
     if fleet.error:
-        found.add(("critical", "registry", f"repairs and scaling are suspended: {fleet.error}"))
-    elif fleet.outdated:
-        found.add(("error", "registry", f"using the last good registry: {fleet.problems[0]}"))
-    elif fleet.problems:
-        effect = f". Not repaired or scaled until corrected: {', '.join(fleet.rejected[:20])}" if fleet.rejected else ""
-        found.add(("error", "registry", f"invalid entry at {fleet.problems[0]}{effect}"))
-    if invalid := sorted(name for name, service in fleet.services.items() if service.scaling_error is not None):
-        found.add(("error", "registry", f"invalid scaling block, so no autoscaling (see status): {', '.join(invalid)}"))
-    return found
+        return Found.REGISTRY_UNUSABLE.of(problem=_clipped(fleet.error))
+    if fleet.outdated:
+        return Found.REGISTRY_INVALID.of(problem=_clipped(fleet.problems[0]))
+    if fleet.problems:
+        rejected = ", ".join(fleet.rejected[:NAMED_MAX])
+        return Found.REGISTRY_ENTRY_INVALID.of(
+            problem=_clipped(fleet.problems[0]), services=rejected, unscaled=unscaled
+        )
+    return Found.SCALING_BLOCK_INVALID.of(services=unscaled) if unscaled else None
+
+
+def _clipped(problem: object) -> str:
+    return str(problem)[:PROBLEM_CHARACTERS_MAX]

@@ -8,19 +8,20 @@ so they are ended and requested again if still needed. A copy loses nothing and 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 import msgspec
 
 from fleetwarden.controllers.admission.gate import charge
 from fleetwarden.controllers.execution.settlement import end_record
+from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.intents import approval_withdrawn
 from fleetwarden.controllers.state.watch_start import requeue_rollback
 from fleetwarden.domain.actions import ActionDecision, Outcome
+from fleetwarden.domain.concerns import Concern, Found, Topic, opening
 from fleetwarden.domain.errors import Conflict, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.budgets import CHARGED
 from fleetwarden.ports.epochs import Epoch
 from fleetwarden.ports.stores import Page, Tx
@@ -66,18 +67,25 @@ def begin_restored(
     frozen = tx.freezes.add(
         owner=OWNER,
         reason=f"restored from the backup of {taken}: later changes are unknown. Review the fleet, then run as admin: "
-        "fleetwarden db release --reason …",
+        f"{command_of(Verb.RELEASE_STORE)}",
     )
     epoch = tx.epochs.begin("restored", origin, freeze_seq=frozen.seq)
     _mark_actions_unknown(tx, taken)
     _end_requests(tx, taken)
     tx.work.void_all()
-    summary = f"the store was restored from the backup of {taken}; it is frozen until an admin releases it"
-    detail = {"epoch": epoch.seq, "freeze": frozen.seq, **origin}
-    write = partial(tx.journal.write, actor=by, subject="store", severity="critical", summary=summary)
-    command = "fleetwarden db release --reason TEXT"
-    write(topic="notice", detail={**detail, **NoticeKind.RESTORE.opens("store"), "command": command})
-    write(topic="recovery", detail=detail)
+    restored = Concern(
+        topic=Topic.RESTORE,
+        name="store",
+        subject="store",
+        reason=Found.STORE_RESTORED.of(service="store", taken=taken),
+        severity="critical",
+        occurrence=str(epoch.seq),
+        verb=Verb.RELEASE_STORE,
+        actor=by,
+        facts={"epoch": epoch.seq, "freeze": frozen.seq, **origin},
+    )
+    concerns.report(tx, restored)
+    tx.journal.notify(opening(restored), topic="recovery")
     return epoch
 
 
@@ -166,11 +174,5 @@ def release(tx: Tx, *, by: str, reason: str) -> list[Epoch]:
             summary=f"{by} released the store after its restore ({show_id('E', epoch.seq)}): {reason}",
             detail={"epoch": epoch.seq},
         )
-    tx.journal.write(
-        topic="notice",
-        actor=by,
-        subject="store",
-        summary=f"store: {by} released it after its restore, and actions resume: {reason}",
-        detail=NoticeKind.RESTORE.resolves("store"),
-    )
+    concerns.close(tx, Topic.RESTORE, "store", Found.STORE_RELEASED.of(by=by, why=reason), actor=by)
     return released

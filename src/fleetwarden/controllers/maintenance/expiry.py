@@ -12,10 +12,10 @@ from fleetwarden.controllers.observation.capture import prune
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.actions import ActionApproval, LeaseFence
 from fleetwarden.domain.errors import Conflict
-from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notifications.kinds import NoticeKind, pending_approval
-from fleetwarden.domain.notifications.wording import headline
+from fleetwarden.domain.notices import Notice, Told, act_of, approval_notice
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -72,15 +72,10 @@ class Expiry:
             ):
                 return 0
             tx.approvals.warned(seq)
-            tx.journal.write(
-                topic="notice",
-                actor="gate",
-                subject=approval.request.target,
-                severity="warning",
-                summary=f"{headline(approval.request)} still waits for approval, which expires at "
-                f"{rfc3339(approval.expires_at)}: {progress_of(approval)} have granted it ({approval.id})",
-                detail=pending_approval(approval.id),
+            reason = Told.APPROVAL_EXPIRES.of(
+                action=act_of(approval.request), expires_at=approval.expires_at, granted=str(progress_of(approval))
             )
+            tx.journal.notify(approval_notice(approval.id, reason, "gate", approval.request.target))
             return 1
 
         return self._store.transact("warn", run)
@@ -94,15 +89,16 @@ class Expiry:
             if fence is not None:
                 tx.leases.check(fence)
             freeze = tx.freezes.told(seq)
-            tx.journal.write(
-                topic="notice",
+            scope = freezes.describe_freeze(freeze.scope, freeze.value)
+            notice = Notice(
+                kind=NoticeKind.FREEZE,
+                reason=Told.FREEZE_EXPIRED.of(scope=scope, by=freeze.owner, at=freeze.until),
                 actor="gate",
                 subject=freeze.value,
                 severity="warning",
-                summary=f"the freeze of {freezes.describe_freeze(freeze.scope, freeze.value)} by {freeze.owner} "
-                f"expired at {rfc3339(freeze.until)}: actions resume on the next pass",
-                detail={**NoticeKind.FREEZE.detail(), "freeze": freeze.seq},
+                facts={"freeze": freeze.seq},
             )
+            tx.journal.notify(notice)
             tx.after_commit(self._wakes.waker("fleet_reconciler"))
             return 1
 

@@ -13,16 +13,16 @@ from threading import Lock
 
 import structlog
 
-from fleetwarden.controllers.notifications.formatting import message_of
-from fleetwarden.controllers.notifications.needless import why_needless, without_answered, without_repeats
+from fleetwarden.controllers.notifications.outdated import still_true
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.errors import Conflict, FleetError
+from fleetwarden.domain.errors import Conflict, FleetError, Throttled
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.notifications.backoff import TargetBackoff
 from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, Delivery, DeliveryState, retry_after
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, MessageRejected, NotifySource
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.wording.layout import message_of
 
 __all__ = ["CLAIM", "KEPT", "NotificationSender"]
 
@@ -93,8 +93,7 @@ class NotificationSender:
 
     def _serve(self, name: str, fence: LeaseFence | None) -> None:
         try:
-            target = self._source.current().targets.get(name)
-            claim = partial(self._claim, name, fence, repeats=target is None or (target.repeats and not target.quiet))
+            claim = partial(self._claim, name, fence)
             for _ in range(AT_ONCE):
                 claimed = self._store.transact("claim_message", claim)
                 if claimed is None:
@@ -105,17 +104,13 @@ class NotificationSender:
         finally:
             self._leave(name)
 
-    def _claim(self, name: str, fence: LeaseFence | None, tx: Tx, *, repeats: bool) -> Delivery | None:
+    def _claim(self, name: str, fence: LeaseFence | None, tx: Tx) -> Delivery | None:
         if fence is not None:
             tx.leases.check(fence)
         now = tx.now()
         waiting = list(tx.deliveries.open(name, limit=LOOKED_AT))
         while (due := self._backoffs[name].choose(waiting, now)) is not None:
-            claimed = without_answered(tx, tx.deliveries.claim(due.seq, until=now + CLAIM))
-            answered = "" if claimed.lines else f"{due.lines[0].awaits} is no longer pending"
-            reason = answered or why_needless(tx, name, claimed.fields)
-            if not (reason or repeats):
-                claimed, reason = without_repeats(tx, claimed)
+            claimed, reason = still_true(tx, tx.deliveries.claim(due.seq, until=now + CLAIM))
             if not reason:
                 return claimed
             tx.deliveries.finish(claimed, state=DeliveryState.WITHDRAWN, not_before=claimed.not_before, error=reason)
@@ -128,26 +123,23 @@ class NotificationSender:
             gone = f"{claimed.target} is no longer a target in notify.yml"
             self._store.transact("bury_message", partial(_dead_letter, claimed, gone))
             return
-        error, rejected, withheld = "", False, None
+        error, rejected, withheld, pause_s = "", False, None, 0.0
         try:
-            message = message_of(
-                claimed,
-                self._sender,
-                self._link(claimed),
-                console=self._console,
-                with_output=target.output,
-                quiet=target.quiet,
-            )
+            link = self._link(claimed)
+            message = message_of(claimed, self._sender, link, console=self._console, with_output=target.output)
             withheld = self._channel.send(target, message)
         except Exception as raised:  # noqa: BLE001 - may be third-party code
             detail = str(raised) if isinstance(raised, FleetError) else f"{type(raised).__name__}: {raised}"
             error = redact(" ".join(detail.split()))[:ERROR_CHARACTERS_MAX]
             rejected = isinstance(raised, MessageRejected)
+            pause_s = raised.retry_after_s if isinstance(raised, Throttled) else 0.0
             log.warning("message not delivered", target=target.name, message=claimed.id, error=error)
         now = self._store.transact(
             "settle_message", partial(_settle, claimed, error, rejected=rejected, withheld=withheld or "")
         )
-        if not error:
+        if pause_s:
+            self._backoffs[claimed.target].paused_until = now + int(pause_s * SECOND)
+        elif not error:
             self._backoffs[claimed.target].accepted()
         elif not rejected:
             self._backoffs[claimed.target].failed(claimed, now)

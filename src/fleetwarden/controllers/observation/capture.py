@@ -20,7 +20,17 @@ from fleetwarden.domain.redaction import harmless_words, redact, redacted_tail
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 
-__all__ = ["CAPTURED", "KEPT_FOR", "PATIENCE_S", "CaptureCollector", "keep", "prune"]
+__all__ = [
+    "BYTES_MAX",
+    "CAPTURED",
+    "INSTANCES_MAX",
+    "KEPT_FOR",
+    "LINES_MAX",
+    "PATIENCE_S",
+    "CaptureCollector",
+    "keep",
+    "prune",
+]
 
 log = structlog.get_logger(__name__)
 CAPTURED = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})
@@ -30,7 +40,7 @@ TOTAL_BYTES_MAX = 96 * 1024  # for all replicas; at most twice this as JSON
 INSTANCES_MAX = 32
 PATIENCE_S = 10.0  # for a read that a decision depends on
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
-_NEVER_KEPT = ("partly_masked", "unmasked")
+_NEVER_KEPT = ("partly_masked", "unmasked", "since_restart")
 
 
 class CaptureCollector:
@@ -54,11 +64,10 @@ class CaptureCollector:
             service, frozenset({str(request.params["replica"])}) if "replica" in request.params else None
         )
 
-    def of_replica(self, service: Service, replica: str) -> Sequence[Mapping[str, JsonValue]]:
-        """Capture one replica, if it can be read. Never raises."""
-        instances: Sequence[Mapping[str, JsonValue]] = (self._capture(service, frozenset({replica})) or {}).get(
-            "instances", ()
-        )
+    def of_replica(self, service: Service, replica: str, *, crashed: bool = False) -> Sequence[Mapping[str, JsonValue]]:
+        """Capture one replica, if it can be read. With `crashed`, leave out the run after the crash. Never raises."""
+        captured = self._capture(service, frozenset({replica}), crashed=crashed) or {}
+        instances: Sequence[Mapping[str, JsonValue]] = captured.get("instances", ())
         return instances
 
     def lines_of(self, service: Service, replicas: frozenset[str]) -> list[str] | None:
@@ -82,12 +91,15 @@ class CaptureCollector:
             line for instance in found[:INSTANCES_MAX] for line in (instance.unmasked or instance.lines)[-LINES_MAX:]
         ]
 
-    def _capture(self, service: Service, only: frozenset[str] | None) -> Mapping[str, JsonValue] | None:
+    def _capture(
+        self, service: Service, only: frozenset[str] | None, *, crashed: bool = False
+    ) -> Mapping[str, JsonValue] | None:
         source = self._sources.get(service.substrate)
         if source is None:
             return None
         try:
             found = source.capture(service, only, lines_max=LINES_MAX, bytes_max=BYTES_MAX)
+            found = [_until_crash(each) if crashed else each for each in found]
             return _body([_by_shape(service, each) for each in _masked(service, found)])
         except FleetError as error:
             log.warning("evidence not captured", service=service.name, error=str(error))
@@ -102,7 +114,7 @@ class CaptureCollector:
         Ids and hashes stay, unless a replica's secrets cannot be read: any of them could then be such a secret.
         Raises Refused if the substrate has no logs, or Retryable if nothing could be read.
         """
-        source = self._sources.get(service.substrate)
+        source = self._patient_sources.get(service.substrate)
         if source is None:
             raise Refused(
                 f"the output of {service.name} is unavailable: its substrate provides no logs", code="no_output"
@@ -113,6 +125,11 @@ class CaptureCollector:
             for each in found
         ]
         return _body(_masked(service, shown, lines_max))
+
+
+def _until_crash(evidence: InstanceEvidence) -> InstanceEvidence:
+    """Drop the lines of the run that has followed a crash, if the tail reaches back to the crash."""
+    return replace(evidence, lines=evidence.lines[: -evidence.since_restart] or evidence.lines)
 
 
 def _masked(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> list[InstanceEvidence]:

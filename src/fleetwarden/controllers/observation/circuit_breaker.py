@@ -17,7 +17,8 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, FleetIndex, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
-from fleetwarden.domain.notifications.kinds import REPORTS
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.circuit_breaker import (
     FLEET,
     Breaker,
@@ -134,13 +135,14 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
     after = after_clear(storms, _found(tx, services, {}, storms, {}), tx.now())
     tx.facts.put(FACT, after.document())
     open_now = ", ".join(describe_scope(scope) for scope in storms.open) or "none was open"
-    tx.journal.write(
-        topic="notice",
+    notice = Notice(
+        kind=NoticeKind.STORM,
+        reason=Told.STORM_CLEARED.of(by=by, scopes=open_now, why=reason),
         actor=by,
         severity="warning",
-        summary=f"{by} closed the circuit breaker ({open_now})" + (f": {reason}" if reason else ""),
-        detail={"storm": sorted(storms.open)},
+        facts={"storm": sorted(storms.open)},
     )
+    tx.journal.notify(notice)
     return after
 
 
@@ -159,22 +161,22 @@ def _notify(tx: Tx, before: Storms, after: Storms) -> None:
     opened = {scope: breaker for scope, breaker in after.open.items() if scope not in before.open}
     if opened and FLEET not in before.open:
         summary = "; ".join(_describe(scope, breaker) for scope, breaker in opened.items())
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.STORM,
+            reason=Told.STORM_BEGUN.of(breakers=summary),
             actor="storm breaker",
             severity="warning",
-            summary=f"storm: {summary}. Automatic actions are denied until the fleet has been stable for 5 minutes, "
-            "or: fleetwarden storm clear --reason …",
-            detail={"incident": INCIDENT, "storm": sorted(opened), REPORTS: sorted(opened), **_group(opened)},
+            facts={"incident": INCIDENT, "storm": sorted(opened), **_group(opened)},
         )
+        tx.journal.notify(notice)
     if closed := [scope for scope in before.open if scope not in after.open]:
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.STORM,
+            reason=Told.STORM_ENDED.of(scopes=", ".join(map(describe_scope, closed))),
             actor="storm breaker",
-            severity="info",
-            summary=f"the storm is over ({', '.join(map(describe_scope, closed))}): automatic repairs resume",
-            detail={"incident": INCIDENT, "storm": closed, **_group(closed)},
+            facts={"incident": INCIDENT, "storm": closed, **_group(closed)},
         )
+        tx.journal.notify(notice)
 
 
 def _group(scopes: Collection[str]) -> dict[str, JsonValue]:

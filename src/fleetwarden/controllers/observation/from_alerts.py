@@ -1,6 +1,6 @@
 """Derive the state of a service that has no observer from its alerts.
 
-A firing alert shows the service as down until the alert resolves, or goes five hours without a delivery. One firing
+A firing alert shows the service as down until the alert resolves, or goes 13 hours without a delivery. One firing
 justifies one repair. Alerts carry no counts or versions.
 """
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts.releases import History, Release
+from fleetwarden.domain.releases.history import History, Release
 from fleetwarden.ports.stores import Store
 
 __all__ = ["without_recycling"]

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.observation.circuit_breaker import severity_in
+from fleetwarden.controllers.state.alerts import alert_notice
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import ObservedService
-from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["AlertNotices"]
+__all__ = ["AlertNotices", "approval_key"]
+
+
+def approval_key(event: StoredEvent) -> str:
+    """Return the key of the notice that the event's remedy waits for approval. Ids repeat across installations."""
+    return f"fleetwarden-{event.id}-{event.at}"
 
 
 class AlertNotices:
@@ -23,23 +29,33 @@ class AlertNotices:
         self._configuration = configuration
         self._seen = seen
 
-    def write(self, tx: Tx, event: StoredEvent, text: str, *, playbook: str = "", severity: str = "") -> None:
+    def write(
+        self,
+        tx: Tx,
+        event: StoredEvent,
+        text: str,
+        *,
+        playbook: str = "",
+        severity: str = "",
+        key: str = "",
+    ) -> None:
         """Write a notice, by default with the alert's severity. In a storm, which has paged already, it is an error."""
         alert, name = event.event, event.event.service or ""
         service = self._configuration.current().last_good_fleet.services.get(name)
-        detail: dict[str, JsonValue] = {"event": event.id}
-        if playbook:
-            detail["playbook"] = playbook
-        if self._looks_healthy(name):
-            detail[UNCOVERED] = True
-        tx.journal.write(
-            topic="notice",
+        notice = alert_notice(
+            event,
+            text,
             actor=f"playbook:{playbook}" if playbook else "triage",
-            subject=name,
             severity=severity or severity_in(tx, alert.severity.value, "" if service is None else service.group),
-            summary=f"{name or alert.subject}: {alert.summary or alert.status}: {text} ({alert.source}, {event.id})",
-            detail={**NoticeKind.ALERT.detail(), **detail},
+            looks_healthy=self._looks_healthy(name),
         )
+        facts = {**notice.facts, "playbook": playbook} if playbook else notice.facts
+        tx.journal.notify(replace(notice, key=key, facts=facts))
+
+    def withdraw(self, tx: Tx, event: StoredEvent, text: str, *, playbook: str) -> None:
+        """Close the notice that the event's remedy waits for approval, at every target that got that notice."""
+        notice = alert_notice(event, text, actor=f"playbook:{playbook}", severity="info", looks_healthy=True)
+        tx.journal.notify(replace(notice, key=approval_key(event), closed=True))
 
     def is_left_to_incident(self, tx: Tx, name: str) -> bool:
         """Whether the service is seen to fail and an incident reports that, so that its alert is no news."""

@@ -10,31 +10,30 @@ from collections.abc import Mapping
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.alerts import firing_before, still_fires
-from fleetwarden.controllers.state.applications import record_of
 from fleetwarden.controllers.state.remedies import count_obstacle
+from fleetwarden.controllers.state.symptoms import began_at
 from fleetwarden.controllers.watches.rollback import RollbackFollowUp, data_caveat
 from fleetwarden.domain.actions import ActionRequest, Kind, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.events.model import EventClass, StoredEvent
 from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
+from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.playbooks.model import End, PlaybookStep, has_helped
 from fleetwarden.domain.playbooks.remedies import Remedy, count_limit, remedy_of, with_remedy
 from fleetwarden.domain.reconciliation.impact import with_impact, with_note
 from fleetwarden.domain.reconciliation.planner import PlannedAction
-from fleetwarden.domain.rollouts import rollback_decision
-from fleetwarden.domain.rollouts.applications import with_application
-from fleetwarden.domain.rollouts.releases import APPROVAL, Origin, Release
-from fleetwarden.domain.rollouts.rollback import Target, as_observed
-from fleetwarden.domain.rollouts.rollback_decision import Facts, RollBack
+from fleetwarden.domain.releases import rollback_decision
+from fleetwarden.domain.releases.applications import with_application
+from fleetwarden.domain.releases.history import APPROVAL, Origin, Release
+from fleetwarden.domain.releases.rollback import Target, as_observed
+from fleetwarden.domain.releases.rollback_decision import Facts, RollBack
 from fleetwarden.domain.sentences import listed, prose
 from fleetwarden.ports.stores import Page, Store, Tx
 
 __all__ = ["RemedyRequests", "already_remedied", "not_possible"]
 
 DECISIONS_READ = 50
-FOUND_WITHIN: Micros = 60 * SECOND  # the plane may see another tool's release only after the alert about it
 RESTART_MUST_LAST_MIN = 15
 _PRESSURE = "its alert reports a lack of resources, which this action may hide or make worse"
 
@@ -90,7 +89,7 @@ class RemedyRequests:
     def _rollback_request(self, run: PlaybookRun, facts: Facts, target: Target) -> ActionRequest:
         service, seen, release = facts.service, facts.seen, facts.release
         reason = f"{_cause(run)} since the release of {release.name or 'its new definition'}, and {target.reason}"
-        if others := [name for name in release.members if name != service.name]:
+        if others := facts.members.beside(service.name):
             reason = prose(reason, f"it takes back {listed(others)} too")
         reason = prose(reason, data_caveat(facts))
         need = PlannedAction(kind=Kind.ROLLBACK, params=facts.params_for(target), reason=reason)
@@ -136,8 +135,7 @@ def _suspect(
         return not_possible(f"{name} was rolled back, and a rollback is not rolled back")
     if release.phase is Phase.FAILED:
         return End(status="left_alone", reason="its release has failed its watch, which decides on the rollback")
-    record = record_of(tx, release)
-    if (release.at - FOUND_WITHIN if record is None else record.prepared_at) > event.at:
+    if began_at(tx, release) > event.at:
         return not_possible(f"the alert began before the running release of {name}")
     return release
 

@@ -22,7 +22,7 @@ from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Step, require_claim
 from fleetwarden.controllers.state.alerts import firing_with, still_fires
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.domain.events.model import RESOLVE_WITHIN, EventClass, StoredEvent
+from fleetwarden.domain.events.model import RESOLVE_WITHIN, UNHEARD, EventClass, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.playbooks.model import (
     FAILURES_MAX,
@@ -34,6 +34,7 @@ from fleetwarden.domain.playbooks.model import (
     PlaybookEntry,
     PlaybookStep,
     StepKind,
+    awaited_approval,
     built_in,
     describe_failure,
     done_by,
@@ -226,6 +227,9 @@ class PlaybookRunner:
             line: dict[str, JsonValue] = {"playbook": name, "kind": "end", "outcome": end.status, "reason": end.reason}
             if report := _report_of(event, name, end):
                 self._notices.write(tx, event, report)
+            elif event.ended_at is not None and (approval := awaited_approval(event.remediation_log)):
+                text = f"approval {approval} is no longer needed: {end.reason}"
+                self._notices.withdraw(tx, event, text, playbook=name)
             if end.status in _NOT_WELL and event.event.service is not None:
                 known = tx.events.down_events(event.event.service, 0, limit=OUTAGES_READ)
                 failed = failures_in_a_row(known)[:FAILURES_MAX]
@@ -267,6 +271,8 @@ def _report_of(event: StoredEvent, name: str, end: End) -> str:
     """Return what to notify of at the end of a playbook, or "" if a step has done that or nothing is wrong."""
     taken = done_by(event.remediation_log, name)
     failed = first_failure(taken)
+    if end.status == UNHEARD:
+        return f"its remedy is withdrawn: {end.reason}"
     if failed is None:
         return end.reason if end.status in ("too_old", "failed") else ""
     if any(entry.get("kind") == StepKind.NOTIFY for entry in taken[taken.index(failed) :]):

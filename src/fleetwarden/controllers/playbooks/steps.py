@@ -18,13 +18,13 @@ from fleetwarden.controllers.admission.preconditions import (
 )
 from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
-from fleetwarden.controllers.playbooks.approvals import action_of_approval
-from fleetwarden.controllers.playbooks.notices import AlertNotices
+from fleetwarden.controllers.playbooks.approvals import action_of_approval, end_without_alert
+from fleetwarden.controllers.playbooks.notices import AlertNotices, approval_key
 from fleetwarden.controllers.playbooks.remedies import RemedyRequests, already_remedied, not_possible
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
-from fleetwarden.controllers.state.alerts import firing_with
+from fleetwarden.controllers.state.alerts import firing_with, why_not_resolved
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, OutboxRecord, Source, Verdict
@@ -35,6 +35,7 @@ from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presen
 from fleetwarden.domain.identifiers import JsonValue, parse_id, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.playbooks.model import (
+    AWAITS_APPROVAL,
     READY,
     RESOLVED_FIRST,
     End,
@@ -48,7 +49,9 @@ from fleetwarden.domain.playbooks.model import (
 from fleetwarden.domain.playbooks.remedies import Remedy, with_remedy
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.releases.history import Origin
+from fleetwarden.domain.releases.standing import has_returned
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
 
@@ -57,7 +60,6 @@ __all__ = ["PlaybookSteps"]
 LOOK_FOR_S = 60.0  # timeout for confirming an unobserved service
 ACT_POLL_S = 1.0
 WATCH_POLL_S = 15.0
-AWAITS_APPROVAL = "awaits_approval"
 REPLACED_MAX = 100  # limit on following a chain of replaced watches
 _AT_REST = frozenset({"as_declared", "follows_load", "scaled_to_zero", "count_not_ours"})
 
@@ -205,7 +207,7 @@ class PlaybookSteps:
             return not_possible(result.reason)
         if isinstance(result, StepOutcome) and result.word == AWAITS_APPROVAL:
             text = f"its remedy waits for approval {result.detail['approval']}"
-            return replace(result, write=self._notice(doing, text))
+            return replace(result, write=self._notice(doing, text, key=approval_key(doing.event)))
         return result
 
     def _propose_remedy(
@@ -313,6 +315,10 @@ class PlaybookSteps:
             problem = f"the alert has resolved, but {doing.service} {state}"
         if doing.waited_s < step.wait_s:
             return Wait(seconds=POLL_S, reason=problem)
+        if undone := self._store.read(lambda tx: _why_undone(tx, doing.service)):
+            return StepOutcome(word="undone", ok=False, detail={"reason": f"{undone}, and {problem}"})
+        if self._store.read(lambda tx: end_without_alert(tx, doing.event)) not in (None, RESOLVED_FIRST):
+            return StepOutcome(word="unconfirmed", ok=False, detail={"reason": problem})
         return StepOutcome(word="not_helped", ok=False, detail={"reason": f"after {step.wait_s:g} s, {problem}"})
 
     def _notify(self, doing: PlaybookRun, step: PlaybookStep) -> StepOutcome:
@@ -322,12 +328,12 @@ class PlaybookSteps:
             text = f"{text}: {describe_failure(failed)}"
         return StepOutcome(word="told", write=self._notice(doing, text))
 
-    def _notice(self, doing: PlaybookRun, text: str) -> Callable[[Tx], Mapping[str, JsonValue]]:
+    def _notice(self, doing: PlaybookRun, text: str, *, key: str = "") -> Callable[[Tx], Mapping[str, JsonValue]]:
         """Return the write of a step's notice, which is only information once the alert has resolved."""
         severity = "info" if has_helped(doing.log) and first_failure(doing.log) is None else ""
 
         def write(tx: Tx) -> Mapping[str, JsonValue]:
-            self._notices.write(tx, doing.event, text, playbook=doing.playbook, severity=severity)
+            self._notices.write(tx, doing.event, text, playbook=doing.playbook, severity=severity, key=key)
             return {}
 
         return write
@@ -376,7 +382,7 @@ def _undeclared(name: str, configuration: Configuration) -> Wait | End:
 
 def _needless(tx: Tx, run: PlaybookRun, step: PlaybookStep) -> End | StepOutcome | None:
     """Return the end of a run whose alert no longer fires, or whose firing has had its remedy."""
-    return RESOLVED_FIRST if firing_with(tx, run.event) is None else already_remedied(tx, run, step.action)
+    return end_without_alert(tx, run.event) or already_remedied(tx, run, step.action)
 
 
 def _authorised(tx: Tx, run: PlaybookRun) -> OutboxRecord | StepOutcome | Wait | End:
@@ -384,7 +390,7 @@ def _authorised(tx: Tx, run: PlaybookRun) -> OutboxRecord | StepOutcome | Wait |
     if action := run.found(StepKind.DECIDE, "action"):
         record = tx.outbox.get(parse_id("X", action))
         dropped = record.request.is_remedy and record.state is OutboxState.ABANDONED
-        return RESOLVED_FIRST if dropped and firing_with(tx, run.event) is None else record
+        return (end_without_alert(tx, run.event) if dropped else None) or record
     if run.found(StepKind.DECIDE, "outcome") == AWAITS_APPROVAL:
         return action_of_approval(tx, run, parse_id("A", run.found(StepKind.DECIDE, "approval")))
     return StepOutcome(word="nothing_authorised", ok=False)
@@ -394,8 +400,16 @@ def _why_unresolved(tx: Tx, event: StoredEvent) -> str:
     """Return why the event's alert does not count as resolved, or "" if it does."""
     if (firing := firing_with(tx, event)) is not None:
         return "the alert still fires" if firing.seq == event.seq else f"the alert fires as {firing.id}"
-    state = tx.events.standing([event.event.alert]).get(event.event.alert)
-    return "the alert has not been resolved" if state is None or state.firing else ""
+    return why_not_resolved(tx, event)
+
+
+def _why_undone(tx: Tx, service: str) -> str:
+    """Say which tool has brought the failed revision of the service back, or return "" if none has."""
+    history = tx.releases.of(service)
+    release = history.current
+    if release is None or release.origin is not Origin.EXTERNAL or not has_returned(history, release):
+        return ""
+    return f"{release.tool or 'another tool'} has applied {release.name} again"
 
 
 def _is_ready(service: Service, seen: ObservedService | None) -> bool:

@@ -16,7 +16,7 @@ from fleetwarden.controllers.admission.gate import DeferralCheck
 from fleetwarden.controllers.reconciler.failed_revisions import rollback_before
 from fleetwarden.controllers.state.hosts import profile_of
 from fleetwarden.controllers.state.watch_start import had_no_effect
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
@@ -35,9 +35,9 @@ from fleetwarden.domain.reconciliation.backoff import (
 )
 from fleetwarden.domain.reconciliation.dependencies import dependants_to_stop, holds_up, repairs
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.failed_repairs import NeededRollback
-from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.releases.failed_repairs import NeededRollback
+from fleetwarden.domain.releases.revisions import DEFINITION
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
 
@@ -195,8 +195,8 @@ class ProposalFilter:
         return deferral if deferral is None or rollback is None else deferral.behind(rollback.block)
 
     def _rejected(self, request: ActionRequest, known: _Known) -> Block | None:
-        """Defer a request that an approver recently rejected."""
-        refused = known.rejected.get(request.digest())
+        """Defer a request that an approver recently rejected. A rejected update has a hold instead."""
+        refused = None if request.source == Source.FOLLOW else known.rejected.get(request.digest())
         if refused is None or refused.ended_at is None:
             return None
         at = refused.ended_at + self._rejected_hold

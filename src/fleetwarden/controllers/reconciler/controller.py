@@ -55,7 +55,7 @@ from fleetwarden.domain.reconciliation.planner import (
 )
 from fleetwarden.domain.reconciliation.priority import is_urgent
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.revisions import AS_BEFORE
+from fleetwarden.domain.releases.revisions import AS_BEFORE
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -680,6 +680,8 @@ def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") ->
     if refusal_code == ON_REQUEST_ONLY:
         cause, reason = Cause.ON_REQUEST, explanation
     block = None if cause is None else Block(cause=cause, reason=reason, service=service, kind=kind)
+    if block is not None and cause is Cause.ON_REQUEST and kind == Kind.RESTART:
+        reason = f"{reason}: {block.command}"
     return ReconcileStatus(code=code, reason=reason, kind=kind, at=at, block=block)
 
 

@@ -8,8 +8,8 @@ from fleetwarden.domain.actions import ActionRequest, Kind, Verdict
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.policy.difference import restated
-from fleetwarden.domain.rollouts.failed_repairs import NeededRollback, Repair, RollbackProgress, needed_rollback
-from fleetwarden.domain.rollouts.rollback_decision import decide, target_of
+from fleetwarden.domain.releases.failed_repairs import NeededRollback, Repair, RollbackProgress, needed_rollback
+from fleetwarden.domain.releases.rollback_decision import decide, target_of
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["rollback_before"]

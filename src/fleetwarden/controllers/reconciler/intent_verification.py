@@ -16,6 +16,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import Convergence, IntentRow
@@ -108,20 +109,16 @@ class IntentVerifier:
         name, wanted = row.intent.service, row.intent.desired_replicas
         reason = f"{wanted} ready replicas were not verified by {rfc3339(convergence.deadline)}"
         tx.intents.move(row, IntentState.FAILED, note=reason, convergence=convergence)
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.NOT_CONVERGED,
+            reason=Told.SCALING_NOT_CONVERGED.of(service=name, wanted=wanted, deadline=convergence.deadline),
             actor="autoscaler",
             subject=name,
             severity="error",
-            summary=f"{name} was scaled to {wanted} and did not reach that count: {reason}; "
-            f"check the substrate's capacity and the replicas' logs ({row.id})",
-            detail={
-                **NoticeKind.NOT_CONVERGED.detail(),
-                "incident": "not_converged",
-                "intent": row.id,
-                "evidence": dict(convergence.evidence),
-            },
+            ref=row.id,
+            facts={"incident": "not_converged", "intent": row.id, "evidence": dict(convergence.evidence)},
         )
+        tx.journal.notify(notice)
         return 1
 
 

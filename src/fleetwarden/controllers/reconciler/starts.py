@@ -8,7 +8,7 @@ from fleetwarden.controllers.admission.change import change_of
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.reconciliation.backoff import SPAN, streak_of
-from fleetwarden.domain.rollouts.revisions import AS_BEFORE, states
+from fleetwarden.domain.releases.revisions import AS_BEFORE, states
 
 __all__ = ["starts_for"]
 

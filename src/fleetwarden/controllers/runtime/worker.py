@@ -13,6 +13,8 @@ import structlog
 
 from fleetwarden.domain.errors import Conflict, Fenced, FleetError, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND, JsonValue
+from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 
@@ -114,15 +116,17 @@ def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
     """
     if item.attempts >= item.max_attempts:
         tx.work.bury(item.seq, item.token, error)
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.WORK,
+            reason=Told.WORK_ABANDONED.of(job=item.kind, attempts=item.attempts, error=error),
             actor="worker",
             subject=item.target,
             severity="error",
-            summary=f"{item.target or 'the plane'}: the {item.kind} job failed {item.attempts} times and was "
-            f"abandoned: {error} (W-{item.seq})",
-            detail={**NoticeKind.WORK.detail(), "command": "fleetwarden work list", "work": f"W-{item.seq}"},
+            ref=f"W-{item.seq}",
+            command=command_of(Verb.LIST_WORK),
+            facts={"work": f"W-{item.seq}"},
         )
+        tx.journal.notify(notice)
         return False
     wait = min(BACKOFF_FIRST_S * 2 ** max(0, item.attempts - 1), BACKOFF_MAX_S)
     tx.work.again(item.seq, item.token, not_before=tx.now() + int(wait * SECOND), error=error)

@@ -1,11 +1,14 @@
-"""Read whether the alert behind an event still fires."""
+"""Read whether the alert behind an event still fires, and make the notices about it."""
 
 from __future__ import annotations
 
-from fleetwarden.domain.events.model import Phase, StoredEvent
+from fleetwarden.domain.events.model import DISMISSED, Phase, StoredEvent
+from fleetwarden.domain.identifiers import rfc3339
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Page, Tx
 
-__all__ = ["firing_before", "firing_with", "still_fires"]
+__all__ = ["alert_notice", "firing_before", "firing_with", "still_fires", "why_not_resolved"]
 
 READ_MAX = 200
 
@@ -35,6 +38,37 @@ def firing_before(tx: Tx, event: StoredEvent) -> list[StoredEvent]:
     recent = tx.events.list(Page(target=event.event.service, state=Phase.FIRING, limit=READ_MAX))
     earlier = (other for other in recent if other.seq < event.seq and other.playbook == event.playbook)
     return [other for other in earlier if still_fires(tx, other)]
+
+
+def why_not_resolved(tx: Tx, event: StoredEvent) -> str:
+    """Return why an alert that no longer fires shows no recovery, or "" if its sender has resolved it."""
+    state = tx.events.standing([event.event.alert]).get(event.event.alert)
+    if state is None or state.firing:
+        heard_at = max(event.seen_at, 0 if state is None else state.seen_at)
+        return f"the alert has not been heard of since {rfc3339(heard_at)}, and may only have expired"
+    ended_by = tx.events.these([state.event_seq]).get(state.event_seq)
+    return "the alert was dismissed" if ended_by is not None and ended_by.event.status == DISMISSED else ""
+
+
+def alert_notice(event: StoredEvent, note: str, *, actor: str, severity: str, looks_healthy: bool) -> Notice:
+    """Return a notice about an event, with the alert's summary, this note, and the link to the alert's runbook."""
+    alert = event.event
+    reason = (Told.ALERT_ON_HEALTHY_SERVICE if looks_healthy else Told.ALERT_ON_FAILING_SERVICE).of(
+        other="" if alert.service else alert.subject,
+        alert=alert.summary or alert.status,
+        note=note,
+        source=alert.source,
+        event=event.id,
+        runbook=alert.runbook_url,
+    )
+    return Notice(
+        kind=NoticeKind.ALERT,
+        reason=reason,
+        actor=actor,
+        subject=alert.service or "",
+        severity=severity,
+        facts={"event": event.id},
+    )
 
 
 def _is_related(event: StoredEvent, other: StoredEvent) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
+from fleetwarden.controllers.state.application_reports import members_of
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.identifiers import Micros
@@ -24,11 +25,11 @@ from fleetwarden.domain.policy.authors import (
     version_goal,
 )
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import FailureCause, Release
-from fleetwarden.domain.rollouts.revisions import releases_edit
+from fleetwarden.domain.releases.history import FailureCause, Release
+from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["authors_of", "goals_reached", "record_author", "record_rollback_author"]
+__all__ = ["authors_of", "goals_reached", "record_author", "record_recall", "record_rollback_author"]
 
 
 class Authorship(Record):
@@ -52,8 +53,17 @@ def record_author(
 
 def record_rollback_author(tx: Tx, service: str, release: Release, author: Author) -> None:
     """Record who has ended a release, on its service and on each other member of its application."""
-    for name in sorted({service, *release.members}):
+    for name in sorted({service, *members_of(tx, release)}):
         record_author(tx, name, author, [_rollback_goal(release)])
+
+
+def record_recall(tx: Tx, request: ActionRequest) -> None:
+    """Record a person who rolls back one member as the author of the other members' rollbacks. Part of commit 1."""
+    if request.kind != Kind.ROLLBACK or not request.is_manual:
+        return
+    history = tx.releases.of(request.target)
+    if (left := history.rolling or history.current) is not None and left.application:
+        record_rollback_author(tx, request.target, left, Author.of(request))
 
 
 def authors_of(tx: Tx, request: ActionRequest, implied: Sequence[ActionRequest]) -> list[Author | None]:

@@ -11,14 +11,15 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.quarantine import QuarantineState, quarantine_state
 from fleetwarden.controllers.state.versions import redeploy_refusal, rolled_back
+from fleetwarden.domain.concerns import Found, Topic
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignField, ForeignState, Override, layered
-from fleetwarden.domain.rollouts.releases import History
-from fleetwarden.domain.rollouts.revisions import declared
+from fleetwarden.domain.releases.history import History
+from fleetwarden.domain.releases.revisions import declared
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.versions import RanVersion
@@ -117,13 +118,7 @@ def end_drift(tx: Tx, change: ForeignChange, to: ForeignState, *, by: str, note:
     """Move drift out of its state, and resolve the alert about its pause. Raises NotFound or IllegalMove."""
     moved = tx.foreign.move(change.seq, came_from=change.status, to=to, by=by, note=note)
     if change.pauses and change.status is ForeignState.HELD:
-        tx.journal.write(
-            topic="notice",
-            actor=by,
-            subject=change.service,
-            summary=f"{change.service}: the external change is {to.value}, and needs no decision now ({change.id})",
-            detail={**NoticeKind.DRIFT.resolves(change.id), "change": change.id},
-        )
+        concerns.close(tx, Topic.DRIFT, change.id, Found.DRIFT_DECIDED.of(status=to.value, drift=change.id), actor=by)
     return moved
 
 

@@ -7,12 +7,13 @@ any plane. Backoff is computed separately from the same ledger.
 from __future__ import annotations
 
 from fleetwarden.controllers.state.escalations import escalate_service
-from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source
+from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.situation import REPEATED_FAILURE
-from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, SPAN, escalation, streak_of
-from fleetwarden.domain.rollouts.report import failure_cause
-from fleetwarden.domain.rollouts.versions import (
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, PAUSE_MAX_S, SPAN, streak_of
+from fleetwarden.domain.releases.versions import (
     BACKUP_FAILED,
     BACKUP_LATER,
     IMAGE_MISSING,
@@ -20,20 +21,22 @@ from fleetwarden.domain.rollouts.versions import (
     JOB_UNAVAILABLE,
     MEMBER_FAILED,
     SNAPSHOT_FAILED,
+    TAG_UNWRITABLE,
 )
+from fleetwarden.domain.rollouts.report import failure_cause
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["escalate", "is_retried_scale"]
+__all__ = ["escalate"]
 
-_HOLD_UPDATES = (IMAGE_MISSING, BACKUP_FAILED, JOB_UNAVAILABLE, SNAPSHOT_FAILED, INCOMPLETE, MEMBER_FAILED)
-
-
-def is_retried_scale(tx: Tx, request: ActionRequest) -> bool:
-    """Whether its failures have been escalated. The autoscaler may retry it at every evaluation."""
-    if request.kind != Kind.SCALE or request.is_manual:
-        return False
-    row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
-    return row is not None and row.count >= ESCALATE_AT
+_HOLD_UPDATES = (
+    IMAGE_MISSING,
+    BACKUP_FAILED,
+    JOB_UNAVAILABLE,
+    SNAPSHOT_FAILED,
+    TAG_UNWRITABLE,
+    INCOMPLETE,
+    MEMBER_FAILED,
+)
 
 
 def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
@@ -45,16 +48,19 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
     row = streak_of(request, tx.executions.failing([request.target], tx.now() - SPAN))
     if row is None or row.count != ESCALATE_AT:
         return False
-    cause = failure_cause(record.rollout, outcome) or outcome.code
-    summary = escalation(row, cause, autoscaled=request.source == Source.AUTOSCALER)
-    escalate_service(tx, request.target, REPEATED_FAILURE, summary)
-    tx.journal.write(
-        topic="notice",
+    cause = failure_cause(record.rollout, outcome) if outcome.detail else outcome.code
+    if request.source == Source.AUTOSCALER:
+        reason = Told.SCALING_KEEPS_FAILING.of(count=row.count, cause=cause)
+    else:
+        kind, pause_min = row.kind.removesuffix("_service"), round(PAUSE_MAX_S / 60)
+        reason = Told.ACTION_KEEPS_FAILING.of(kind=kind, count=row.count, pause_min=pause_min, cause=cause)
+    notice = Notice(
+        kind=NoticeKind.REPEATED_FAILURE,
+        reason=reason,
         actor=request.asked_by,
         subject=request.target,
         severity="error",
-        summary=summary,
-        detail={
+        facts={
             "incident": REPEATED_FAILURE,
             "action": record.id,
             "failures": row.count,
@@ -62,4 +68,5 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
             "code": outcome.code,
         },
     )
+    escalate_service(tx, request.target, REPEATED_FAILURE, tx.journal.notify(notice))
     return True

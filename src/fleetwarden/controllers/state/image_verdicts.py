@@ -6,8 +6,9 @@ from collections.abc import Iterable
 
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import abbreviated, digest_in
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.rules import VerifiedOn
-from fleetwarden.domain.rollouts.watch import Quarantine
+from fleetwarden.domain.watches.watch import Quarantine
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["quarantined_digests", "shared_quarantine", "unverified"]
@@ -23,7 +24,7 @@ def shared_quarantine(tx: Tx, version: str) -> str:
     row = quarantined_digests(tx).get(digest) if (digest := digest_in(version)) else None
     if row is None:
         return ""
-    clear = f"fleetwarden quarantine clear {row.service} --reason TEXT"
+    clear = command_of(Verb.CLEAR_QUARANTINE, row.service)
     return f"{abbreviated(version)} failed on {row.service} ({row.id}): to deploy it, clear that with `{clear}`"
 
 

@@ -26,6 +26,7 @@ from fleetwarden.domain.contract.lifecycle import (
 )
 from fleetwarden.domain.identifiers import plain, show_id
 from fleetwarden.domain.lifecycles import IntentState, OutboxState
+from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.intents import IntentRow
@@ -98,19 +99,16 @@ def report_inconsistency(tx: Tx, row: IntentRow, decision: ActionDecision | None
     if not problems:
         return ""
     reason = f"its lifecycle chain is inconsistent: {'; '.join(problems)}"
-    tx.journal.write(
-        topic="notice",
+    notice = Notice(
+        kind=NoticeKind.INCONSISTENT_CHAIN,
+        reason=Told.SCALING_INCONSISTENT.of(wanted=row.intent.desired_replicas, why=reason),
         actor="gate",
         subject=row.intent.service,
         severity="error",
-        summary=f"{row.intent.service}: scaling to {row.intent.desired_replicas} was rejected: {reason} ({row.id})",
-        detail={
-            **NoticeKind.INCONSISTENT_CHAIN.detail(),
-            "incident": "inconsistent_chain",
-            "intent": row.id,
-            "problems": list(problems),
-        },
+        ref=row.id,
+        facts={"incident": "inconsistent_chain", "intent": row.id, "problems": list(problems)},
     )
+    tx.journal.notify(notice)
     return reason
 
 

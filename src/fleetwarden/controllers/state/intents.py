@@ -14,8 +14,7 @@ from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, stand
 from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.wording import headline
+from fleetwarden.domain.notices import Told, approval_ended_notice
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 
@@ -88,7 +87,7 @@ def reject(tx: Tx, row: IntentRow, why: str) -> IntentRow:
             tx.approvals.move(
                 approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.VOIDED, note=f"not executed: {why}"
             )
-            _notify(tx, row, f"{headline(approval.request)} was approved, but not executed: {why} ({approval.id})")
+            tx.journal.notify(approval_ended_notice(approval, Told.APPROVAL_VOIDED, why, intent=row.id))
         elif approval.status is ApprovalState.PENDING:
             tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.SUPERSEDED, note=why)
     return tx.intents.move(row, IntentState.REJECTED, note=why)
@@ -143,14 +142,3 @@ def _describe(record: OutboxRecord, to: OutboxState) -> str:
 def _drop_authorisation(tx: Tx, row: IntentRow, why: str) -> None:
     if row.action_seq is not None and (record := tx.outbox.get(row.action_seq)).state is OutboxState.PREPARED:
         tx.outbox.abandon(record.seq, why)
-
-
-def _notify(tx: Tx, row: IntentRow, summary: str) -> None:
-    tx.journal.write(
-        topic="notice",
-        actor="gate",
-        subject=row.intent.service,
-        severity="warning",
-        summary=summary,
-        detail={**NoticeKind.APPROVAL.detail(), "intent": row.id},
-    )

@@ -7,19 +7,21 @@ from collections.abc import Collection, Mapping, Sequence
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
-from fleetwarden.domain.rollouts.names import Names, is_image, names_among, names_of, with_running
+from fleetwarden.domain.releases.names import Names, is_image, names_among, names_of, with_running
+from fleetwarden.domain.updates.model import Update
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["incident_names", "version_names"]
+__all__ = ["incident_names", "updates_of", "version_names"]
 
+READ_SINGLY_MAX = 200
 NAMED_MAX = 10  # of the services of an incident, whose versions get short names
 
 
 def version_names(tx: Tx, services: Collection[str], *, present: bool = False) -> dict[str, Names]:
-    """By service. Three reads, however many there are. Names for the `present` do not fit earlier releases."""
+    """By service. Names for the `present` do not fit earlier releases."""
     if not services:
         return {}
-    updates, histories = tx.updates.all(), tx.releases.these(list(services))
+    updates, histories = updates_of(tx, services), tx.releases.these(list(services))
     requested: dict[str, list[str]] = {}
     for request in (each.request for each in tx.approvals.in_state(*OPEN_APPROVALS)):
         if request.kind == Kind.DEPLOY:
@@ -33,6 +35,13 @@ def version_names(tx: Tx, services: Collection[str], *, present: bool = False) -
         label = update.running_label if update and current and update.running == current.revision.version else ""
         names[name] = with_running(names[name], history, requested.get(name, ()), label)
     return names
+
+
+def updates_of(tx: Tx, services: Collection[str]) -> Mapping[str, Update]:
+    """The update state of at least these services. Those of a page are read one by one, and more all at once."""
+    if len(services) > READ_SINGLY_MAX:
+        return tx.updates.all()
+    return {name: update for name in services if (update := tx.updates.get(name)) is not None}
 
 
 def incident_names(tx: Tx, incidents: Sequence[Incident]) -> Mapping[int, Names]:

@@ -1,26 +1,28 @@
 """Pin a manual stop, start or scale as an override, and as an intent revision if the service is autoscaled.
 
 Without the override, the next pass would revert the change.  It is written in commit 1, never for a dry run, and lasts
-until it is cleared, or until a start or stop returns the service to its declared state.  Its revision supersedes
-waiting intents; an action that is already running finishes first.
+for the duration of a scale, until it is cleared, or until a start or stop returns the service to its declared state.
+Its revision supersedes waiting intents; an action that is already running finishes first.
 """
 
 from __future__ import annotations
 
 from fleetwarden.controllers.state.desired import end_drift, resolve_drift
 from fleetwarden.controllers.state.intents import supersede, under_way
-from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence
+from fleetwarden.domain.actions import FOR_S, ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.contract.lifecycle import IntentOperation, ScaleIntent, SignalSummaryRef, intent_id
 from fleetwarden.domain.fleet import DesiredState, Service
-from fleetwarden.domain.identifiers import digest
+from fleetwarden.domain.identifiers import SECOND, digest
 from fleetwarden.domain.lifecycles import IntentState
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState, Override
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
+from fleetwarden.presentation.times import spelled
 
-__all__ = ["describe_pin", "may_pin", "note_override", "pin_override"]
+__all__ = ["describe_pin", "effect_of_pin", "may_pin", "note_override", "pin_override"]
 
 _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 
@@ -86,9 +88,16 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
         if before is not None and before.state is not None:
             _clear(tx, before, request)
         return None
+    # An expiry must not end an override without one, which may have been set since the request.
+    expires = FOR_S in request.params and (before is None or before.until is not None)
     override = tx.service_overrides.put(
         OverrideDraft(
-            service=request.target, replicas=count, state=state, reason=request.reason, by=request.requested_by
+            service=request.target,
+            replicas=count,
+            state=state,
+            reason=request.reason,
+            by=request.requested_by,
+            until=tx.now() + int(request.params[FOR_S]) * SECOND if expires else None,
         )
     )
     resolve_drift(tx, override)
@@ -137,11 +146,26 @@ def _values_to_pin(request: ActionRequest, service: Service) -> tuple[int | None
     return None if count == service.replicas or restored else count, state
 
 
+def effect_of_pin(request: ActionRequest, service: Service) -> str:
+    """Tell an approver what the override of this request will keep, and for how long. "" without an override."""
+    if not may_pin(request):
+        return ""
+    if request.kind == Kind.STOP:
+        return f"{service.name} stays stopped until somebody starts it"
+    count, _ = _values_to_pin(request, service)
+    if count is None:
+        return ""
+    effect = "autoscaling stops" if service.scaling is not None else f"the count stays at {count}"
+    if type(for_s := request.params.get(FOR_S)) is int:
+        return f"{effect} for {spelled(for_s)}, counted from the start of the action"
+    return f"{effect} until somebody clears the override"
+
+
 def describe_pin(request: ActionRequest) -> str:
     """Describe the override that will pin this request, or return ""."""
     if not may_pin(request):
         return ""
-    clear = f"fleetwarden override clear {request.target}"
+    clear = command_of(Verb.CLEAR_OVERRIDE, request.target)
     if request.kind == Kind.START:
         return f"any difference from the files is kept by an override once the action starts; {clear} clears it"
     return f"an override keeps this change once the action starts; {clear} clears it"

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.rollouts.watch import DeployWatch, Quarantine
+from fleetwarden.domain.watches.watch import DeployWatch, Quarantine
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["QuarantineState", "quarantine", "quarantine_state"]
@@ -51,10 +51,15 @@ def quarantine_state(tx: Tx, services: Sequence[str] | None, undone: Sequence[st
     return QuarantineState(active, cleared)
 
 
-def quarantine(tx: Tx, watch: DeployWatch, reason: str) -> Quarantine | None:
+def quarantine(tx: Tx, watch: DeployWatch) -> Quarantine | None:
     """Quarantine a failed watch's revision, or return None if the watch was not for a version change."""
     if not watch.changes_version or not watch.version:
         return None
     return tx.quarantines.add(
-        watch.service, watch.version, watch_seq=watch.seq, reason=reason, definition=watch.definition
+        watch.service,
+        watch.version,
+        watch_seq=watch.seq,
+        reason=watch.reason,
+        definition=watch.definition,
+        failure=watch.failure,
     )

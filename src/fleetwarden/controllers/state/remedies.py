@@ -5,27 +5,28 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.controllers.state import releases
-from fleetwarden.controllers.state.alerts import firing_with
-from fleetwarden.controllers.state.applications import removed_snapshot, watch_of_release
+from fleetwarden.controllers.state.alerts import alert_notice, firing_with, why_not_resolved
 from fleetwarden.controllers.state.overrides import note_override
+from fleetwarden.controllers.state.snapshots import removed_snapshot
+from fleetwarden.controllers.state.symptoms import open_alerts
 from fleetwarden.controllers.state.watch_finish import end_watch
+from fleetwarden.controllers.state.watch_start import watch_of_release
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, rfc3339, show_id
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import UNCOVERED, NoticeKind
 from fleetwarden.domain.playbooks.remedies import Remedy, count_limit, remedy_of
 from fleetwarden.domain.reconciliation.overrides import PLAYBOOK_AUTHOR
 from fleetwarden.domain.reconciliation.ownership import not_ours, writer_conflict
-from fleetwarden.domain.rollouts.releases import FailureCause, Rollback
-from fleetwarden.domain.rollouts.restoring import cannot_restore
-from fleetwarden.domain.rollouts.rollback import obsolete
-from fleetwarden.domain.rollouts.watch import OnFail, WatchStatus, WatchVerdict
+from fleetwarden.domain.releases.history import FailureCause, Rollback
+from fleetwarden.domain.releases.restoring import cannot_restore
+from fleetwarden.domain.releases.rollback import obsolete
+from fleetwarden.domain.watches.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Tx
 
-__all__ = ["alert_fires", "begin_remedy", "count_obstacle", "is_overtaken", "notify_of_renewal", "remedy_obstacle"]
+__all__ = ["begin_remedy", "count_obstacle", "is_overtaken", "notify_of_renewal", "remedy_obstacle"]
 
 
 def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService | None) -> str | None:
@@ -33,8 +34,10 @@ def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: Obse
     remedy = remedy_of(request)
     if remedy is None:
         return None
-    if not alert_fires(tx, remedy):
-        return f"its alert no longer fires ({show_id('E', remedy.event)})"
+    if not _alert_fires(tx, remedy):
+        event = tx.events.these([remedy.event]).get(remedy.event)
+        doubt = "" if event is None else why_not_resolved(tx, event)
+        return f"{doubt or 'its alert no longer fires'} ({show_id('E', remedy.event)})"
     if service.desired is DesiredState.STOPPED or (seen is not None and seen.presence is not Presence.STARTED):
         return f"{service.name} is no longer running"
     if request.kind == Kind.SCALE:
@@ -44,7 +47,7 @@ def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: Obse
     return None
 
 
-def alert_fires(tx: Tx, remedy: Remedy) -> bool:
+def _alert_fires(tx: Tx, remedy: Remedy) -> bool:
     """Whether the alert that the remedy answers still fires."""
     try:
         return firing_with(tx, tx.events.get(remedy.event)) is not None
@@ -104,19 +107,14 @@ def notify_of_renewal(tx: Tx, approval: ActionApproval) -> None:
     """Report with the alert's severity that a granted remedy waits for a further approval."""
     request = approval.request
     remedy = remedy_of(request)
-    if remedy is None or not alert_fires(tx, remedy):
+    if remedy is None or not _alert_fires(tx, remedy):
         return
     stored = tx.events.get(remedy.event)
     alert = stored.event
     text = f"its remedy waits for another approval, {approval.id}, because {approval.reason}"
-    tx.journal.write(
-        topic="notice",
-        actor=f"{PLAYBOOK_AUTHOR}{remedy.playbook}",
-        subject=request.target,
-        severity=alert.severity.value,
-        summary=f"{request.target}: {alert.summary or alert.status}: {text} ({alert.source}, {stored.id})",
-        detail={**NoticeKind.ALERT.detail(), "event": stored.id, "playbook": remedy.playbook, UNCOVERED: True},
-    )
+    actor = f"{PLAYBOOK_AUTHOR}{remedy.playbook}"
+    notice = alert_notice(stored, text, actor=actor, severity=alert.severity.value, looks_healthy=True)
+    tx.journal.notify(replace(notice, facts={**notice.facts, "playbook": remedy.playbook}))
 
 
 def begin_remedy(tx: Tx, record: OutboxRecord, service: Service) -> None:
@@ -165,11 +163,18 @@ def _fail_release(tx: Tx, record: OutboxRecord, remedy: Remedy) -> None:
     release = tx.releases.of(name).numbered(remedy.release)
     assert release is not None  # `remedy_obstacle` has found it
     if release.phase is not Phase.FAILED:
-        alert = tx.events.get(remedy.event)
-        reason = f"the alert {alert.event.name} fired ({alert.id})"
+        stored = tx.events.get(remedy.event)
+        reason = f"the alert {stored.event.name} fired ({stored.id})"
+        alert = next((each for each in open_alerts(tx, [name]).get(name, ()) if each.name == stored.event.name), None)
+        verdict = WatchVerdict(
+            status=WatchStatus.FAILED,
+            reason=reason if alert is None else alert.explained(reason),
+            cause=FailureCause.CHECK,
+            alert=stored.event.name,
+        )
         # The watch needs no follow-up, since this action is its rollback.
         watch = replace(watch_of_release(tx, name, release, Source.PLAYBOOK), on_fail=OnFail.ESCALATE)
-        end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.CHECK))
+        end_watch(tx, watch, verdict)
     key = record.key.partition(".")[0]  # a grant appends to the key of its request
     rollback = Rollback(key=key, decided=True, approval_seq=record.approval_seq, action_seq=record.seq)
     releases.rollback_began(tx, name, remedy.release, rollback)

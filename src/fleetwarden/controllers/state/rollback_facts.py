@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from fleetwarden.controllers.state import applications
+from fleetwarden.controllers.state.application_reports import reported
+from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.reconciliation.planner import facts as evidence_of
-from fleetwarden.domain.rollouts.releases import History, Release
-from fleetwarden.domain.rollouts.rollback_decision import (
+from fleetwarden.domain.releases.application_release import Reported
+from fleetwarden.domain.releases.history import History, Release
+from fleetwarden.domain.releases.rollback_decision import (
     Facts,
     Members,
     OpenApproval,
@@ -26,30 +28,28 @@ def rollback_facts(tx: Tx, history: History, release: Release, service: Service,
         history=history,
         release=release,
         restorable=restorable(tx, service, history, evidence_of(seen)),
-        removed_snapshot=applications.removed_snapshot(tx, history, release),
-        members=_members(tx, release) if release.application else Members(),
+        removed_snapshot=removed_snapshot(tx, history, release),
+        members=_members(tx, service.name, release),
     )
 
 
-def _members(tx: Tx, release: Release) -> Members:
-    """Return what the other members of the release's application have done since that release."""
-    application = applications.application_to_roll_back(tx, release)
-    leaders = [history.current for history in tx.releases.these(list(release.follows)).values()]
+def _members(tx: Tx, name: str, release: Release) -> Members:
+    """Return what the record of the release's application says about this member's rollback."""
+    if (application := reported(tx, release.application)) is None:
+        return Members()
     return Members(
-        application=application,
-        restoring=applications.is_being_restored(tx, release),
-        snapshot_skipped=not applications.restores(tx, release),
-        leader_left=any(
-            each is None or each.is_rollback or each.application != release.application for each in leaders
-        ),
-        approvals=_open_approvals(tx, release),
+        application=application.returning_with(name),
+        restoring=any(each.is_restoring for each in application.reports.values()),
+        snapshot_skipped=application.skips_snapshot(name),
+        leader_left=application.has_lost_leader(name),
+        approvals=_open_approvals(tx, application),
     )
 
 
-def _open_approvals(tx: Tx, release: Release) -> tuple[OpenApproval, ...]:
+def _open_approvals(tx: Tx, application: Reported) -> tuple[OpenApproval, ...]:
     """Return the pending and granted approvals of the rollbacks of the application's members."""
     found = []
-    for part in applications.parts_of(tx, release.application, release.members).values():
+    for part in (each.part for each in application.reports.values() if each.part is not None):
         if part.rollback is None or part.rollback.approval_seq is None:
             continue
         approval = tx.approvals.get(part.rollback.approval_seq)

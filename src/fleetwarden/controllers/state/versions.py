@@ -12,11 +12,11 @@ from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.rollouts import revisions
-from fleetwarden.domain.rollouts.releases import History
-from fleetwarden.domain.rollouts.rollback import Restorable
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.releases import revisions
+from fleetwarden.domain.releases.history import History
+from fleetwarden.domain.releases.rollback import Restorable
+from fleetwarden.domain.releases.versions import ROLLOUTS
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.versions import RanVersion
 

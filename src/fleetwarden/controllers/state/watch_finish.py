@@ -19,12 +19,21 @@ from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.incidents.situation import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notifications.kinds import AWAITS, INTERRUPTED, REPORTS, NoticeKind
-from fleetwarden.domain.redaction import split_output
-from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release, Rollback
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import RECOVERY, DeployWatch, OnFail, Sight, WatchStatus, WatchVerdict, proves
-from fleetwarden.domain.sentences import prose
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, Origin, Release, Rollback
+from fleetwarden.domain.releases.versions import ROLLOUTS
+from fleetwarden.domain.watches.watch import (
+    RECOVERY,
+    WATCH,
+    DeployWatch,
+    OnFail,
+    Sight,
+    WatchStatus,
+    WatchVerdict,
+    proves,
+)
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
@@ -45,12 +54,11 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
     """
 
     severity: str = ""
-    notice: str = ""
+    notice: Reason | None = None
     action: int = 0
     key: str = ""
     approval: int | None = None
     provisional: bool = False
-    routine: bool = False  # its notice has nothing that the incident of the failure lacks
     refusal: str = ""
 
     @property
@@ -71,36 +79,42 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
     follows = failed and watch.on_fail is not OnFail.ESCALATE
     ended = msgspec.structs.replace(
         watch,
-        status=verdict.status,
+        status=WATCH.advance(watch.status, verdict.status),
         reason=verdict.reason,
+        failure=verdict.failure,
         proven=verdict.status is WatchStatus.SUCCESS and proves(watch),
         follow_up=PENDING if follows else "a notice was logged" if failed else "",
         ended_at=tx.now(),
     )
-    tx.watches.change(ended)
+    ended = tx.watches.change(ended)
     release = releases.watch_ended(tx, ended, verdict, rolls_back=watch.on_fail is OnFail.ROLLBACK)
     if release is not None and release.phase is Phase.KEPT and verdict.status is WatchStatus.SUCCESS:
         _keep(tx, ended, release)
     if watch.kind == RECOVERY:  # its release has failed already, but a stop may have ended that incident
         current = tx.releases.of(watch.service).current if failed else None
         if current and current.has_failed and not (current.accepted or tx.faults.assigned([watch.service])):
-            escalate_service(tx, watch.service, "failed_watch", verdict.reason)
+            escalate_service(tx, watch.service, "failed_watch", ended.reason)
         return ended
     if failed:
         _report_failure(tx, ended, release)
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
-        summary = f"{ended.service} could not be judged after {_occasion(ended)}: {verdict.reason}"
-        notify_watch(tx, ended, "warning", summary, reports=INTERRUPTED if verdict.repeatable else "")
+        code = Told.WATCH_NOT_VERIFIED if verdict.alert else Told.WATCH_NOT_JUDGED
+        notify_watch(
+            tx, ended, "warning", code.of(service=ended.service, occasion=_occasion(ended), why=verdict.reason)
+        )
     return ended
 
 
 def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None:
     """Quarantine the revision of a failed watch if its release calls for that, and write the notice."""
-    quarantined = quarantine(tx, watch, watch.reason) if release is not None and release.quarantines else None
-    aside = "" if quarantined is None else f", and is in quarantine ({quarantined.id})"
-    summary = f"{describe_failure(watch, release)}{aside}: {split_output(watch.reason)[0]}"
-    if release is not None and release.origin is Origin.ROLLBACK:
-        summary = prose(summary, "it worked before, so check what was not restored, such as its data or a dependency")
+    quarantined = quarantine(tx, watch) if release is not None and release.quarantines else None
+    is_rollback = release is not None and release.origin is Origin.ROLLBACK
+    reason = (Told.WATCH_OF_ROLLBACK_FAILED if is_rollback else Told.WATCH_FAILED).of(
+        service=watch.service,
+        failure=describe_failure(watch, release),
+        quarantine="" if quarantined is None else quarantined.id,
+        cause=watch.reason,
+    )
     if watch.changes_version:
         severity = "critical"
     elif watch.follow_up == PENDING:  # a scale-back follows
@@ -110,38 +124,39 @@ def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None
         escalate_service(tx, watch.service, RELAPSE, watch.reason)
     else:
         severity = "critical"
-    notify_watch(tx, watch, severity, summary, reports=quarantined.id if quarantined else "")
+    notify_watch(tx, watch, severity, reason)
     if watch.kind == Kind.RESTART and watch.action_seq is not None:
         escalate(tx, tx.outbox.get(watch.action_seq), Outcome(ok=False, detail="down again within its watch"))
 
 
 def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
     """Clear the quarantine of a failed release that has recovered, unless its checks were waived, and announce that."""
-    releases.reprieve_members(tx, release)
-    note = f"it has recovered and passed watch {watch.id}"
+    stays = ""
     for row in tx.quarantines.standing([watch.service]):
         if not release.revision.matches(Revision(version=row.version, definition=row.definition)):
             continue
         if not watch.findings.unchecked:
-            tx.quarantines.clear(row.seq, by="deploy_watch", note=note)
+            tx.quarantines.clear(row.seq, by="deploy_watch", note=f"it has recovered and passed watch {watch.id}")
         else:
-            note += f" without its checks, so {row.id} stays: fleetwarden quarantine clear {row.service} --reason …"
+            stays = row.id
     if release.origin is not Origin.ROLLBACK:
-        tx.journal.write(
-            topic="notice",
+        notice = Notice(
+            kind=NoticeKind.ROLLOUT,
+            reason=Told.RELEASE_KEPT.of(service=watch.service, version=watch.version, watch=watch.id, quarantine=stays),
             actor="deploy_watch",
             subject=watch.service,
-            summary=f"{watch.service} {watch.version} had failed, and is kept: {note}",
-            detail={**NoticeKind.ROLLOUT.detail(), "watch": watch.id},
+            facts={"watch": watch.id},
         )
+        tx.journal.notify(notice)
 
 
-def describe_failure(watch: DeployWatch, release: Release | None = None) -> str:
-    """Return the beginning of a sentence that says which watch has failed."""
-    version = f" {release.name if release else watch.version}" if watch.changes_version and watch.version else ""
+def describe_failure(watch: DeployWatch, release: Release | None = None) -> Reason:
+    """Return the beginning of a notice, which says what has failed."""
+    version = (release.name if release else watch.version) if watch.changes_version and watch.version else ""
     if release is not None and (release.halted or release.cause is FailureCause.ABORTED):
-        return f"{watch.service}{version} {_ENDINGS.get(release.cause, release.ending)}"
-    return f"{watch.service}{version} failed after {_occasion(watch)}"
+        ending = _ENDINGS.get(release.cause, release.ending)
+        return Told.RELEASE_ENDED.of(service=watch.service, version=version, ending=ending)
+    return Told.FAILED_AFTER.of(service=watch.service, version=version, occasion=_occasion(watch))
 
 
 def _occasion(watch: DeployWatch) -> str:
@@ -154,31 +169,24 @@ def _occasion(watch: DeployWatch) -> str:
     return f"its {action_phrase(watch.kind, {})}"
 
 
-def notify_watch(
-    tx: Tx, watch: DeployWatch, severity: str, summary: str, *, awaits: int | None = None, reports: str = ""
-) -> None:
+def notify_watch(tx: Tx, watch: DeployWatch, severity: str, reason: Reason, *, awaits: int | None = None) -> None:
     """Write a notice that cites the watch.
 
     The notice itself never pages. For the severity `critical`, it escalates the service instead, and the service's
     incident decides whether a person is needed.
     """
     action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
-    if severity == "critical":
-        escalate_service(tx, watch.service, "failed_watch", summary)
-    tx.journal.write(
-        topic="notice",
+    counts = {"looks": watch.made, "usable": watch.usable, "healthy": watch.healthy}
+    notice = Notice(
+        kind=NoticeKind.WATCH,
+        reason=reason,
         actor="deploy_watch",
         subject=watch.service,
         severity="error" if severity == "critical" else severity,
-        summary=f"{summary} (watch {watch.id})",
-        detail={
-            "watch": watch.id,
-            **action,
-            **({REPORTS: [reports]} if reports else {}),
-            **({} if awaits is None else {AWAITS: show_id("A", awaits)}),
-            "status": watch.status.value,
-            "looks": watch.made,
-            "usable": watch.usable,
-            "healthy": watch.healthy,
-        },
+        ref=f"watch {watch.id}",
+        awaits="" if awaits is None else show_id("A", awaits),
+        facts={"watch": watch.id, **action, "status": watch.status.value, **counts},
     )
+    sentence = tx.journal.notify(notice)
+    if severity == "critical":
+        escalate_service(tx, watch.service, "failed_watch", sentence)

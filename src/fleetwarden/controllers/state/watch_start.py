@@ -16,11 +16,9 @@ from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source, stands_for_intent
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, describe_replicas
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.rollout_state import CheckState, Rollout
-from fleetwarden.domain.rollouts.releases import EXTERNAL, FailureCause, Origin, Release
-from fleetwarden.domain.rollouts.report import failure_cause
-from fleetwarden.domain.rollouts.revisions import DEFINITION, releases_edit, to_watch
-from fleetwarden.domain.rollouts.versions import (
+from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, Origin, Release
+from fleetwarden.domain.releases.revisions import DEFINITION, releases_edit, to_watch
+from fleetwarden.domain.releases.versions import (
     ABORTED,
     CHECK_FAILED,
     IMAGE_MISSING,
@@ -32,7 +30,9 @@ from fleetwarden.domain.rollouts.versions import (
     SUPERSEDED,
     failed_by,
 )
-from fleetwarden.domain.rollouts.watch import (
+from fleetwarden.domain.rollout_state import CheckState, Rollout
+from fleetwarden.domain.rollouts.report import failure_cause
+from fleetwarden.domain.watches.watch import (
     CRASHES_MAX,
     RECOVERY,
     DeployWatch,
@@ -61,6 +61,7 @@ __all__ = [
     "requeue_rollback",
     "retry_follow_up",
     "step_of",
+    "watch_of_release",
     "work_key",
 ]
 
@@ -115,8 +116,8 @@ def fail_rollout(
     before = tx.watches.running(record.request.target)
     watch = open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
     cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), FailureCause.HALTED)
-    reason = failure_cause(record.rollout, outcome)[:400]
-    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=cause))
+    failure = failure_cause(record.rollout, outcome)
+    return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, failure=failure, cause=cause))
 
 
 def _of_release(draft: WatchDraft, release: Release | None) -> WatchDraft:
@@ -283,6 +284,7 @@ def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | N
         total=int(facts.get("total", 0)),
         version=str(facts.get("version", "")),
         detail=(detail or str(facts.get("detail", "")) or "it is down")[:300],
+        output=str(down[0]["output"]) if down and all("output" in each for each in down) else "",
     )
 
 
@@ -356,3 +358,24 @@ def follow_up_again(tx: Tx, watch: DeployWatch, delay: Micros = 0) -> None:
     releases.rollback_lost(tx, watch)
     tx.watches.follow_again(watch.seq)
     tx.work.enqueue(step_of(watch, tx.now() + delay))
+
+
+def watch_of_release(tx: Tx, service: str, release: Release, source: Source) -> DeployWatch:
+    """Return the running watch that judges the release. If there is none, withdraw its verdict and open one."""
+    watch = tx.watches.running(service)
+    if watch is not None and watch.seq == release.watch_seq:
+        return watch
+    releases.reopened(tx, service, release)
+    draft = WatchDraft(
+        service=service,
+        action_seq=None,
+        kind=Kind.DEPLOY,
+        source=source,
+        version=release.revision.version,
+        definition=release.revision.definition,
+        changes_version=True,
+        on_fail=OnFail.ROLLBACK,
+        grace_until=tx.now(),
+        deadline=tx.now(),
+    )
+    return open_watch(tx, draft, watch)

@@ -11,8 +11,8 @@ from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.policy.freezes import covers
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.releases.versions import ROLLOUTS
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx

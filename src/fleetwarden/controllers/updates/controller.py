@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -17,23 +17,34 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.readiness import Readiness
+from fleetwarden.controllers.state import update_holds
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
-from fleetwarden.controllers.updates.first_host import FirstHost
-from fleetwarden.controllers.updates.notices import as_announced, notify_of_repository, notify_of_update
+from fleetwarden.controllers.updates.concerns import close_all, report_repository, report_update
 from fleetwarden.controllers.updates.planner import UpdatePlanner
 from fleetwarden.controllers.updates.poller import RepositoryPoller
+from fleetwarden.controllers.updates.reading import OfferReader
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
+from fleetwarden.domain.errors import NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.reconciliation.planner import PlannedAction
-from fleetwarden.domain.rollouts.applications import application_of, request_of_member
-from fleetwarden.domain.rollouts.releases import REPLACES
-from fleetwarden.domain.rollouts.versions import NAMED_IMAGE
+from fleetwarden.domain.releases.applications import application_of, request_of_member
+from fleetwarden.domain.releases.history import REPLACES
+from fleetwarden.domain.releases.versions import NAMED_IMAGE
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower, follower_of
-from fleetwarden.domain.updates.model import VERSION_LABEL, Repository, Update, UpdateState, with_known_images
+from fleetwarden.domain.updates.grouping import ApplicationUpdate
+from fleetwarden.domain.updates.model import (
+    VERSION_LABEL,
+    Repository,
+    Update,
+    UpdateState,
+    with_known_images,
+    with_urgency,
+)
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
@@ -46,6 +57,10 @@ OBSERVED_WITHIN: Micros = 120 * SECOND  # older observations, as of other planes
 REFUSED_FOR: Micros = 20 * SECOND
 REFUSALS_MAX = 3  # after this many in a row, an update is held, and tried less often
 ABSENT_FOR: Micros = 600 * SECOND  # a repository keeps its images' ages while its services are recreated or unobserved
+
+
+_LISTED = f"see {command_of(Verb.LIST_UPDATES)}"
+T = TypeVar("T")
 
 
 class _Refusal(NamedTuple):
@@ -100,6 +115,7 @@ class UpdateController:
             )
         )
         self._idle = not (names or unfollowed or before or repositories)
+        self._settle_holds(fleet, fence)
         services = [fleet.services[name] for name in names]
         seen = self._observed(services, now, requested_at)
         found = {service.name: follower_of(service, seen.get(service.name)) for service in services}
@@ -134,6 +150,55 @@ class UpdateController:
         self._save(fence, updates, before, polled, unused)
         return len(requests)
 
+    def on_request(self, name: str, version: str) -> ActionRequest:
+        """Return the request with which a person begins the update of a service's application now.
+
+        Its target is the first member. If `version` is given, that must still be the service's available image. Raises
+        NotFound, Refused or Retryable.
+        """
+        files = self._configuration.current()
+        fleet, before, repositories = self._store.read(
+            lambda tx: (
+                effective_configuration(tx, files, files.fleet.index.followers).fleet,
+                tx.updates.all(),
+                tx.updates.repositories(),
+            )
+        )
+        hint = f"to ask its registry now: {command_of(Verb.CHECK_UPDATES)}"
+        if name not in fleet.index.followers or name not in before or not before[name].available:
+            raise NotFound(f"{name} has no available update", hint=hint)
+        services = _related(name, fleet, before)
+        seen = self._observations.look(services).seen
+        found = {each.name: follower_of(each, seen.get(each.name)) for each in services}
+        for member in (name, *before[name].moves_with):
+            if member in found and member not in seen:
+                raise Retryable(
+                    f"{member} cannot be observed now", hint=f"see {command_of(Verb.STATUS)}, then try again"
+                )
+
+        def read(planner: UpdatePlanner, joining: Sequence[ApplicationUpdate]) -> ActionRequest:
+            own = planner.offers.candidates.get(name)
+            if own is None or not own.update.available:
+                raise NotFound(f"{name} has no available update", hint=hint)
+            if version not in ("", own.update.available):
+                raise Refused(f"nothing was proposed: {name} is offered another image now", hint=_LISTED)
+            if name in (each.names[0] for each in joining):
+                raise Refused(f"nothing was proposed: the update of {name} has begun", hint=_LISTED)
+            return planner.on_request(name)
+
+        return self._with_planner(found, repositories, before, 0, read)
+
+    def _settle_holds(self, fleet: Fleet, fence: LeaseFence) -> None:
+        """Write the holds that an upgrade or a joining host has left to the first pass that sees their services."""
+
+        def write(tx: Tx) -> None:
+            tx.lock_admission(exclusive=True)
+            tx.leases.check(fence)
+            update_holds.settle(tx, fleet.services)
+
+        if self._store.read(lambda tx: update_holds.is_unsettled(tx, fleet.services)):
+            self._store.transact("update_holds", write)
+
     def _is_refused(self, request: ActionRequest, service: Service, now: Micros) -> bool:
         """Whether the actuator refuses the request. A refusal is remembered, so that retries back off."""
         earlier = self._refused.pop(service.name, None)
@@ -165,11 +230,23 @@ class UpdateController:
         requested_at: Micros,
     ) -> tuple[list[Update], list[ActionRequest]]:
         """Return the state of each service's update, and the requests to propose now."""
+        updates, requests = self._with_planner(found, repositories, before, requested_at, UpdatePlanner.plan)
+        return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
+
+    def _with_planner(
+        self,
+        found: Mapping[str, Follower | Update],
+        repositories: Mapping[str, Repository],
+        before: Mapping[str, Update],
+        requested_at: Micros,
+        use: Callable[[UpdatePlanner, Sequence[ApplicationUpdate]], T],
+    ) -> T:
+        """Call `use` in one read transaction, with a planner and the members that join running releases."""
         inputs, unready = PolicyInputs(self._configuration), self._readiness.for_all()
         needed = {name for each in _followers(found) for name in each.service.depends_on}
         last = list(map(self._observations.last_of, needed))
 
-        def plan(tx: Tx) -> tuple[list[Update], list[ActionRequest]]:
+        def read(tx: Tx) -> T:
             context = inputs.open(tx, list(found))
             refused = {
                 name: (UpdateState.HELD if times >= REFUSALS_MAX else UpdateState.WAITING, reason)
@@ -178,15 +255,14 @@ class UpdateController:
             }
             refused |= _beside_invalid(found, context.configuration.fleet)
             recent = {each.name: each for each in last if each and each.observed_at > tx.now() - OBSERVED_WITHIN}
-            observed = {name for name, each in found.items() if isinstance(each, Follower)}
-            first = FirstHost(tx, context.configuration.fleet, self._first_host, observed)
+            reader = OfferReader(tx, context.configuration.fleet, requested_at, self._first_host)
+            offers = reader.offers(_followers(found), repositories, before)
             planner = UpdatePlanner(
-                context, self._deferrals, self._request, unready, refused, requested_at, recent, first
+                context, offers, self._deferrals, self._request, self._ids.new, unready, refused, recent
             )
-            return planner.plan(_followers(found), repositories, before)
+            return use(planner, list(reader.joining(offers)))
 
-        updates, requests = self._store.read(plan)
-        return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
+        return self._store.read(read)
 
     def _request(self, follower: Follower, update: Update) -> ActionRequest:
         """Return the request that deploys the update's image."""
@@ -224,7 +300,7 @@ class UpdateController:
     ) -> None:
         """Store what has changed, send its notices, and withdraw the approvals of outdated updates."""
         known = ((each, before.get(each.service)) for each in updates)
-        states = {each.service: with_known_images(as_announced(each, old), old) for each, old in known}
+        states = {each.service: with_known_images(with_urgency(each, old), old) for each, old in known}
         changed = [each for each in states.values() if each != before.get(each.service)]
         gone = before.keys() - states.keys()
 
@@ -233,11 +309,12 @@ class UpdateController:
             tx.leases.check(fence)
             for repository in polled:
                 tx.updates.put_repository(repository)
-                notify_of_repository(tx, repository)
+                report_repository(tx, repository)
             for update in changed:
                 tx.updates.put(update)
-                notify_of_update(tx, update, before.get(update.service))
+                report_update(tx, update, before.get(update.service))
             tx.updates.forget(gone, unused)
+            close_all(tx, gone, set(unused))
             for approval in tx.approvals.in_state(ApprovalState.PENDING):
                 if reason := _outdated(approval, states):
                     withdraw(tx, approval, reason, None)
@@ -255,14 +332,30 @@ def _parts(request: ActionRequest, fleet: Fleet) -> dict[str, ActionRequest]:
     }
 
 
+def _related(name: str, fleet: Fleet, updates: Mapping[str, Update]) -> list[Service]:
+    """Return the followers that may move with this one: those that share a repository or a set, also indirectly."""
+
+    def bonds(service: Service) -> set[tuple[str, str]]:
+        update, block = updates.get(service.name), service.follow
+        names = {"repository": update.repository if update else "", "set": block.set if block else ""}
+        return {(kind, value) for kind, value in names.items() if value}
+
+    followers, shared = [fleet.services[each] for each in fleet.index.followers], bonds(fleet.services[name])
+    while True:
+        related = [each for each in followers if bonds(each) & shared]
+        if (wider := shared.union(*map(bonds, related))) == shared:
+            return related
+        shared = wider
+
+
 def _followers(found: Mapping[str, Follower | Update]) -> list[Follower]:
     return [each for each in found.values() if isinstance(each, Follower)]
 
 
 def _of_invalid(last: Update) -> Update:
     """Return the state of a service whose entry can no longer be read."""
-    reason, command = "its entry is invalid", "fleetwarden status"
-    return replace(last, state=UpdateState.ERROR, available="", reason=reason, until=None, approval="", command=command)
+    invalid = last.in_state(UpdateState.ERROR, "its entry is invalid", verb=Verb.STATUS)
+    return replace(invalid, available="", approval="")
 
 
 def _of_mislabelled(service: Service, track: Track, observed: ObservedService | None) -> Update:
@@ -275,6 +368,7 @@ def _of_mislabelled(service: Service, track: Track, observed: ObservedService | 
         running="" if observed is None else observed.version,
         reason=service.invalid_labels[0],
         mislabelled=True,
+        passed_over=service.invalid_labels[0],
     )
 
 

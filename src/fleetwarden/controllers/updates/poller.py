@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
 from functools import cache, partial
 
 import structlog
@@ -16,10 +15,18 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import Reference
-from fleetwarden.domain.specs.follow import Track
+from fleetwarden.domain.specs.follow import NO_CEILING, Track
 from fleetwarden.domain.updates.candidates import Follower
-from fleetwarden.domain.updates.model import Image, Offer, Repository
-from fleetwarden.domain.updates.tags import highest_releases, is_above, is_exact, left_out, newest_tag
+from fleetwarden.domain.updates.model import Ceiling, Image, Offer, Repository
+from fleetwarden.domain.updates.tags import (
+    highest_releases,
+    is_above,
+    is_below,
+    is_exact,
+    left_out,
+    newest_tag,
+    next_tag,
+)
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageRegistry, RegistryError
 
@@ -30,7 +37,8 @@ THREADS = 2  # for each registry
 STRAY_AGE: Micros = 180 * 86_400 * SECOND  # a higher version may predate a patch of a lower one, but not by this much
 STRAYS_MAX = 20
 PUBLISHED_MAX = 20  # digests that no service runs now, and that a rollback may bring back
-RELEASES_MAX, RELEASES_FOR_A_NOTE = 60, 10  # compared with a moving tag, each by one HEAD request
+RELEASES_MAX = 60  # compared with a moving tag, each by one HEAD request
+RELEASES_AGAIN = 5  # after a search without a result, since the version tag may be pushed after the moving one
 LATEST = "latest"
 BACKOFF_S = 60.0  # after the first transient failure; it doubles up to the interval
 
@@ -172,46 +180,49 @@ class _Poll:
         if track is Track.DIGEST:
             return self._resolved(follower, Offer(tag=current))
         strays = self._before.offers.get(follower.key, Offer()).strays
-        tags, note = self._allowed(follower, strays)
-        while (tag := newest_tag(current, tags, track, strays)) != current:
-            offer = self._resolved(follower, Offer(tag=tag, strays=strays))
+        tags, note, ceiling = self._allowed(follower, strays)
+        while (tag := next_tag(current, tags, track, strays)) != current:
+            offer = self._resolved(follower, Offer(tag=tag, strays=strays, ceiling=ceiling))
             if offer.problem or not self._is_stray(offer.digest, follower):
-                return replace(offer, note="" if offer.problem else self._ahead_of_latest(follower, offer))
+                return offer
             if len(strays := (*strays, tag)) > STRAYS_MAX:
                 return Offer(tag=tag, strays=strays[:-1], problem=f"its higher tags, such as {tag}, name older images")
-        offer = Offer(tag=current, note=note or left_out(current, self._tags(), strays), strays=strays)
+        note, passed_over = (note, "") if note else left_out(current, self._tags(), strays)
+        offer = Offer(tag=current, note=note, strays=strays, passed_over=passed_over, ceiling=ceiling)
         return offer if is_exact(current) and current in self._tags() else self._resolved(follower, offer)
 
-    def _allowed(self, follower: Follower, strays: Sequence[str]) -> tuple[Sequence[str], str]:
-        """Return the tags within the filter and `at_most`, and a note if those limits exclude the newest tag."""
+    def _allowed(self, follower: Follower, strays: Sequence[str]) -> tuple[Sequence[str], str, Ceiling | None]:
+        """Return the tags within the filter and the ceiling, a note if those exclude the newest tag, and the ceiling.
+
+        Without `at_most`, the ceiling is `latest`, unless that names no version, or one below the running version.
+        """
         block, current = follower.block, follower.reference.tag
-        limited = block.include or block.exclude or block.at_most
-        if not limited or (newest := newest_tag(current, self._tags(), block.track, strays)) == current:
-            return self._tags(), ""
+        if (newest := newest_tag(current, self._tags(), block.track, strays)) == current:
+            return self._tags(), "", None
         tags = block.selected(self._tags())
-        if (selected := newest_tag(current, tags, block.track, strays)) == current or not block.at_most:
-            return tags, "" if selected == newest else f"{newest} is left out by its tag filter"
-        if not (ceiling := self._release_of(block.at_most, current, RELEASES_MAX)):
-            return (), f"{selected} is not followed: {block.at_most} names no recent version, so check follow.at_most"
-        note = f"{selected} is above {block.at_most}, which is {ceiling}" if is_above(selected, ceiling) else ""
-        return [tag for tag in tags if not is_above(tag, ceiling)], note
+        selected = newest_tag(current, tags, block.track, strays)
+        note = "" if selected == newest else f"{newest} is left out by its tag filter"
+        if selected == current or block.at_most == NO_CEILING:
+            return tags, note, None
+        moving = block.at_most or LATEST
+        ceiling = self._ceiling(follower, moving, newest)
+        if not block.at_most and (not ceiling.tag or is_below(ceiling.tag, current)):
+            return tags, note, ceiling
+        if not ceiling.tag:
+            return (), f"{selected} is not followed: {moving} names no recent version, so check follow.at_most", ceiling
+        note = f"{selected} is above {moving}, which is {ceiling.tag}" if is_above(selected, ceiling.tag) else ""
+        return [tag for tag in tags if not is_above(tag, ceiling.tag)], note, ceiling
 
-    def _ahead_of_latest(self, follower: Follower, offer: Offer) -> str:
-        """Return a note if the offered version is above `latest` and the service has no `at_most`, or else ""."""
-        known = self._before.offers.get(follower.key, Offer())
-        if follower.block.at_most or (known.tag == offer.tag and not known.note):
-            return ""
-        with suppress(RegistryError):  # it is only advice
-            if is_above(offer.tag, stable := self._release_of(LATEST, offer.tag, RELEASES_FOR_A_NOTE)):
-                return f"{offer.tag} is above {LATEST}, which is {stable}: to wait for it, set follow.at_most: {LATEST}"
-        return ""
-
-    def _release_of(self, moving: str, like: str, count: int) -> str:
-        """Return the version tag, among the highest `count`, that has the same digest as a moving tag, or ""."""
-        digest = self._find(moving)
-        return digest and next(
-            (tag for tag in highest_releases(like, self._tags(), count) if self._find(tag) == digest), ""
-        )
+    def _ceiling(self, follower: Follower, moving: str, newest: str) -> Ceiling:
+        """Find the version tag, among the highest, that has the same digest as a moving tag."""
+        digest, known = self._find(moving), self._before.offers.get(follower.key, Offer()).ceiling
+        if known is not None and known.tag and (known.digest, known.newest) == (digest, newest):
+            return known
+        is_repeated = known is not None and (known.digest, known.newest) == (digest, newest)
+        count = RELEASES_AGAIN if is_repeated else RELEASES_MAX
+        releases = highest_releases(follower.reference.tag, self._tags(), count) if digest else ()
+        tag = next((each for each in releases if self._find(each) == digest), "")
+        return Ceiling(digest=digest, newest=newest, tag=tag)
 
     def _find(self, tag: str) -> str:
         """Return the digest of a tag, or "" if the registry lacks the tag."""

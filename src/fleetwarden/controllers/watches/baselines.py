@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.rollouts.watch import DeployWatch
 from fleetwarden.domain.signals.model import Reading, Sample
+from fleetwarden.domain.watches.watch import DeployWatch
 
 __all__ = ["SignalBaselines"]
 

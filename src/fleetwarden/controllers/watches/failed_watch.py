@@ -5,9 +5,10 @@ from __future__ import annotations
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
+from fleetwarden.domain.notices import Told
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.releases import Release
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
+from fleetwarden.domain.releases.history import Release
+from fleetwarden.domain.watches.watch import DeployWatch, OnFail
 
 __all__ = ["AGAIN_S", "BUSY_S", "HELD_S", "FailedWatch"]
 
@@ -46,9 +47,10 @@ class FailedWatch(Record):
         A person may read the notification by itself, so the notification also describes the failure.
         """
         note = f"no action is taken: {why}"
-        notice = f"{describe_failure(self.watch, self.release)}, and {note}"
+        failure = describe_failure(self.watch, self.release)
+        notice = Told.WATCH_NOT_FOLLOWED_UP.of(service=self.watch.service, failure=failure, why=why)
         return FollowUpResult(after_s=None, note=note, severity=severity, notice=notice, refusal=why)
 
     def report(self, what: str) -> FollowUpResult:
         """Return the end of a follow-up that has made its proposal."""
-        return FollowUpResult(after_s=None, note=what, severity="warning", notice=f"{self.watch.service}: {what}")
+        return FollowUpResult(after_s=None, note=what, severity="warning", notice=Told.WATCH_FOLLOWED_UP.of(step=what))

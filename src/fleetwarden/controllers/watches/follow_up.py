@@ -13,7 +13,7 @@ from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.controllers.watches.scale_back import ScaleBackFollowUp
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, Mode
-from fleetwarden.domain.rollouts.watch import DeployWatch, OnFail
+from fleetwarden.domain.watches.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 

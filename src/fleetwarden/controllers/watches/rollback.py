@@ -18,7 +18,7 @@ from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.state.applications import covering_approval
+from fleetwarden.controllers.state.application_reports import covering_approval
 from fleetwarden.controllers.state.rollback_facts import rollback_facts
 from fleetwarden.controllers.watches.failed_watch import AGAIN_S, BUSY_S, HELD_S, FailedWatch
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
@@ -28,13 +28,12 @@ from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
-from fleetwarden.domain.redaction import split_output
-from fleetwarden.domain.rollouts.applications import with_application
-from fleetwarden.domain.rollouts.database_errors import shows_database_outage
-from fleetwarden.domain.rollouts.progression import ATTEMPTS_MAX
-from fleetwarden.domain.rollouts.releases import APPROVAL, FailureCause, Release
-from fleetwarden.domain.rollouts.rollback import Escalate, Nothing, Target
-from fleetwarden.domain.rollouts.rollback_decision import (
+from fleetwarden.domain.releases.applications import with_application
+from fleetwarden.domain.releases.database_errors import shows_database_outage
+from fleetwarden.domain.releases.history import APPROVAL, FailureCause, Release
+from fleetwarden.domain.releases.progression import ATTEMPTS_MAX
+from fleetwarden.domain.releases.rollback import Escalate, Nothing, Target
+from fleetwarden.domain.releases.rollback_decision import (
     DataEffect,
     Facts,
     PolicyAnswer,
@@ -44,9 +43,9 @@ from fleetwarden.domain.rollouts.rollback_decision import (
     decide,
     find_target,
 )
-from fleetwarden.domain.rollouts.versions import DATA_STAYS
-from fleetwarden.domain.rollouts.watch import DeployWatch
+from fleetwarden.domain.releases.versions import DATA_STAYS
 from fleetwarden.domain.sentences import listed, prose
+from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
@@ -115,7 +114,8 @@ class RollbackFollowUp:
         database_error = output is not None and shows_database_outage(output)
         database_healthy = (database_error or output is None) and self._database_is_healthy(service)
         snapshot = self._store.read(lambda tx: tx.releases.of(service.name).copied_before(release).snapshot)
-        is_unchanged = bool(snapshot) and not release.application and self._equals_snapshot(service, snapshot)
+        is_compared = bool(snapshot) and release.runs and not release.application
+        is_unchanged = is_compared and self._equals_snapshot(service, snapshot)
 
         def read(tx: Tx) -> Facts:
             facts = replace(
@@ -190,9 +190,9 @@ def _reason(watch: DeployWatch, facts: Facts, target: Target) -> str:
     """Return the reason of the request: how the release failed, why the target is trusted, and what else changes."""
     release = facts.release
     ending = "was halted" if release.halted else f"failed watch {watch.id}"
-    cause = split_output(watch.reason)[0][:300]
+    cause = watch.reason[:300]
     reason = f"version {watch.version or 'unversioned'} {ending} ({cause}), and {target.reason}"
-    others = [name for name in release.members if name != facts.service.name]
+    others = facts.members.beside(facts.service.name)
     if others and release.cause is not FailureCause.TOGETHER:
         reason = prose(reason, f"it takes back {listed(others)} too")
     return prose(reason, data_caveat(facts))
@@ -211,13 +211,13 @@ def _step_after(failed: FailedWatch, facts: Facts, decision: RollBack, admission
     if admission.answer in (AdmissionResult.STALE, AdmissionResult.DEFERRED):
         return failed.retry(AGAIN_S, f"{description} waits: {admission.reason}")
     if admission.answer in (AdmissionResult.DENIED, AdmissionResult.REPEATED):
-        return failed.escalate(f"{description} was not allowed: {admission.reason.removeprefix('denied, ')}")
+        obstacle = admission.reason if admission.block is None else admission.block.reason
+        return failed.escalate(f"{description} was not allowed: {obstacle}")
     caveats = decision.target.caveat, data_caveat(facts)
-    routine = not any(caveats)
     if admission.approval is not None:
         result = failed.report(prose(f"{description} waits for approval {admission.approval.id}", *caveats))
-        return replace(result, approval=admission.approval.seq, provisional=decision.is_provisional, routine=routine)
+        return replace(result, approval=admission.approval.seq, provisional=decision.is_provisional)
     if admission.record is None:
         return failed.report(f"{description} goes ahead (simulated)")
     result = failed.report(prose(f"{description} goes ahead as {admission.record.id}", *caveats))
-    return replace(result, action=admission.record.seq, routine=routine)
+    return replace(result, action=admission.record.seq)

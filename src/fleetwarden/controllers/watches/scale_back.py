@@ -16,8 +16,9 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummary
 from fleetwarden.domain.contract.records import RollbackPolicy
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import digest, seconds
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.reconciliation.planner import PlannedAction
-from fleetwarden.domain.rollouts.watch import DeployWatch
+from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 
@@ -94,7 +95,7 @@ def _reason_to_keep_count(service: Service, seen: ObservedService, count: int) -
         state = f"{seen.ready} of {seen.total} replicas are ready ({seen.detail[:300] or 'the rest are starting'})"
         return f"{state}; the count is kept while the load needs it"
     if service.unit is not None and service.unit.rollback is RollbackPolicy.MANUAL:
-        return f"unit.rollback is manual; to go back: fleetwarden override set {service.name} --replicas {count}"
+        return f"unit.rollback is manual; to go back: {command_of(Verb.PIN_COUNT, service.name, ref=str(count))}"
     return ""
 
 

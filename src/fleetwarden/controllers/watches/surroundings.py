@@ -15,10 +15,11 @@ from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.rollouts import surroundings, versions
-from fleetwarden.domain.rollouts.releases import FailureCause
-from fleetwarden.domain.rollouts.surroundings import Response, Streak
-from fleetwarden.domain.rollouts.watch import DETAIL_MAX, RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
+from fleetwarden.domain.releases import versions
+from fleetwarden.domain.releases.history import FailureCause
+from fleetwarden.domain.watches import surroundings
+from fleetwarden.domain.watches.surroundings import Response, Streak
+from fleetwarden.domain.watches.watch import DETAIL_MAX, RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["Request", "Surroundings"]

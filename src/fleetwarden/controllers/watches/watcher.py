@@ -17,6 +17,7 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.worker import Step, retry_later
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.symptoms import alerts_against
 from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
 from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
 from fleetwarden.controllers.watches.baselines import SignalBaselines
@@ -27,21 +28,26 @@ from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
+from fleetwarden.domain.notices import Told
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import Rollback
-from fleetwarden.domain.rollouts.surroundings import DEPENDANT_TOLERATED, Response
-from fleetwarden.domain.rollouts.watch import (
+from fleetwarden.domain.releases import versions
+from fleetwarden.domain.releases.history import Rollback
+from fleetwarden.domain.signals.model import Pair, Reading
+from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
+from fleetwarden.domain.watches.surroundings import DEPENDANT_TOLERATED, Response
+from fleetwarden.domain.watches.watch import (
     DeployWatch,
     Findings,
     Probe,
     Sight,
     WatchStatus,
     WatchVerdict,
+    alert_verdict,
     checked,
     has_ready_replica,
     has_uncounted_crashes,
+    overruled,
     port_verdict,
     probe_observation,
     verdict,
@@ -50,8 +56,6 @@ from fleetwarden.domain.rollouts.watch import (
     with_probe,
     with_pull_error,
 )
-from fleetwarden.domain.signals.model import Pair, Reading
-from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store, Tx, WorkItem
@@ -250,9 +254,7 @@ class DeployWatches:
                 if isinstance(step, FollowUpResult) and step.key:
                     releases.rollback_decided(tx, watch.service, step.rollback)
                 if isinstance(step, FollowUpResult) and step.notice:
-                    rows = tx.quarantines.standing([watch.service]) if step.routine else ()
-                    quarantine_id = next((row.id for row in rows if row.watch_seq == watch.seq), "")
-                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval, reports=quarantine_id)
+                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval)
                 tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)
@@ -361,7 +363,9 @@ class _Batch:
         awaits_probe = after.changes_version and after.findings.no_health_check and service and not is_answered
         if awaits_probe and self._now >= after.deadline:
             after = msgspec.structs.replace(after, deadline=self._now + PORT_PROBE_POLL)
-        ends = ends or self._verdict(after, checks)
+        ends = ends or verdict(after, self._now, checks)
+        if ends is not None and ends.status is WatchStatus.SUCCESS and (objection := self._objection(after)):
+            after, ends = overruled(after, objection), objection
         if ends is not None:
             ended = end_watch(self._tx, after, self._explained(after, ends, service))
             if ended.follow_up == PENDING:
@@ -375,14 +379,14 @@ class _Batch:
         self._later(item, after)
         return None
 
-    def _verdict(self, watch: DeployWatch, checks: Sequence[SignalCheck]) -> WatchVerdict | None:
-        """Return the watch's verdict, or None if it continues. A success also has to pass the port probe."""
-        ends, observed = verdict(watch, self._now, checks), self._seen.get(watch.service)
-        if ends is None or ends.status is not WatchStatus.SUCCESS or observed is None:
-            return ends
-        if not watch.findings.no_health_check:
-            return ends
-        return port_verdict(watch, self._tx.releases.of(watch.service), observed, self._now) or ends
+    def _objection(self, watch: DeployWatch) -> WatchVerdict | None:
+        """Return the verdict that replaces the watch's success because of the port probe or an alert, or None."""
+        history, observed = self._tx.releases.of(watch.service), self._seen.get(watch.service)
+        is_probed = watch.findings.no_health_check
+        if is_probed and observed is not None and (closed := port_verdict(watch, history, observed, self._now)):
+            return closed
+        release = history.of_watch(watch.seq) if watch.changes_version else history.current
+        return alert_verdict(alerts_against(self._tx, history, release))
 
     def _begun(self, watch: DeployWatch, service: Service | None, *, has_checks: bool) -> DeployWatch:
         """Return the watch as its first step sets it up, and store the baseline for a rollout's signal checks."""
@@ -411,7 +415,7 @@ class _Batch:
             findings = with_evidence(findings, service, observed, watch.version)
         probe, states = checked(watch, probe, checks, self._values.get(watch.service, {}), self._baselines.of(watch))
         if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
-            probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage)
+            probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage, output="")
         return watch, probe, msgspec.structs.replace(findings, checks=states)
 
     def _outlasting_rollout(self, watch: DeployWatch, service: Service | None, *, interrupted: bool) -> DeployWatch:
@@ -486,12 +490,14 @@ class _Batch:
         already_warned = watch.findings.overdue
         # A later rollout reports its own replicas, so there is no warning while one is in progress.
         if overdue and not already_warned and self._tx.outbox.rollout_of(watch.service) is None:
-            summary = (
-                f"{watch.service} has no ready replica of version {watch.version} after {window_s:g} s "
-                f"({observed.ready} of {observed.total} ready in all); it is watched until the platform gives up, "
-                f"or go back now: fleetwarden rollback {watch.service}"
+            reason = Told.WATCH_OVERDUE.of(
+                service=watch.service,
+                version=watch.version,
+                window_s=f"{window_s:g}",
+                ready=observed.ready,
+                total=observed.total,
             )
-            notify_watch(self._tx, watch, "warning", summary)
+            notify_watch(self._tx, watch, "warning", reason)
             watch = msgspec.structs.replace(watch, findings=msgspec.structs.replace(watch.findings, overdue=True))
         return msgspec.structs.replace(watch, deadline=deadline)
 

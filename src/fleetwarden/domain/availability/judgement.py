@@ -1,6 +1,7 @@
 """The one judgement of a service: whether it should run, whether it serves, and why not. Pure.
 
-Substrates report facts about replicas. The first row of `RULES` that matches those facts decides.
+Substrates report facts about replicas. The first row of `RULES` that matches those facts decides. If the replicas
+serve, `Symptoms` can overrule them. Repairs are decided without symptoms, so an alert or a closed port causes none.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import StrEnum, auto
 
+from fleetwarden.domain.availability.symptoms import NO_SYMPTOMS, Symptoms
 from fleetwarden.domain.fleet import (
     DesiredState,
     Drift,
@@ -47,6 +49,8 @@ class Availability(StrEnum):
     SERVING = auto()
     DEGRADED = auto()  # it serves, and a replica has failed
     INCOMPLETE = auto()  # it serves, and a replica is starting, missing or unaccounted for
+    NOT_ANSWERING = auto()  # a replica is ready, and its release has failed the port probe
+    ALERTING = auto()  # a replica is ready, and an alert fires
     UNOBSERVED = auto()
     NOT_STARTED = auto()
     EXITED = auto()  # for an unknown cause, so it is not restarted
@@ -60,6 +64,11 @@ class Availability(StrEnum):
     @property
     def serves(self) -> bool:
         return self in (Availability.SERVING, Availability.DEGRADED, Availability.INCOMPLETE)
+
+    @property
+    def has_symptoms(self) -> bool:
+        """Whether only an alert or the port probe shows that the service does not serve."""
+        return self in (Availability.NOT_ANSWERING, Availability.ALERTING)
 
     @property
     def is_known(self) -> bool:
@@ -173,8 +182,17 @@ RULES: tuple[tuple[Availability, Callable[[Service | None, ObservedService], obj
 _NOTHING = ObservedService(name="", observed_at=0, source="", status=ServiceStatus.UNKNOWN)
 
 
-def judge(service: Service | None, observed: ObservedService | None) -> Availability:
+def judge(service: Service | None, observed: ObservedService | None, symptoms: Symptoms = NO_SYMPTOMS) -> Availability:
     """Without the service, it is judged as if it should run."""
+    availability = _of_replicas(service, observed)
+    if symptoms.unanswered and availability.serves:
+        return Availability.NOT_ANSWERING
+    if symptoms.firing and availability.serves:
+        return Availability.ALERTING
+    return availability
+
+
+def _of_replicas(service: Service | None, observed: ObservedService | None) -> Availability:
     for availability, matches in RULES:
         if matches(service, observed or _NOTHING):
             return availability

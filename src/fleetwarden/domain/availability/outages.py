@@ -82,7 +82,8 @@ def restarted_at(service: Service, seen: Mapping[str, ObservedService]) -> Micro
 
 
 def _started_at(observed: ObservedService) -> Micros:
-    return min((each.started_at or 0 for each in observed.instances), default=0)
+    """A start after the copy of its data does not count, since the plane has waited for that start."""
+    return min((0 if each.resumed else each.started_at or 0 for each in observed.instances), default=0)
 
 
 def outage_among(service: Service, seen: Mapping[str, ObservedService], *, released_at: Micros | None = None) -> str:

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from fleetwarden.domain.events.classification import is_advisory
-from fleetwarden.domain.events.model import AlertState, EventClass, FleetEvent, Phase, StoredEvent
+from fleetwarden.domain.events.model import SILENT_MAX, UNHEARD, AlertState, EventClass, FleetEvent, Phase, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 
@@ -45,7 +45,14 @@ def place(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) ->
     if event.phase is Phase.RESOLVED:
         return _ended(event, known, now, seq)
     key_time = event.starts_at if event.starts_at is not None else now - now % SAME_WITHIN
-    return Placed(key=_key(event, key_time), state=None)
+    return Placed(key=_key(event, key_time), state=_unheard(event, known, now))
+
+
+def _unheard(note: FleetEvent, known: AlertState | None, now: Micros) -> AlertState | None:
+    """Return the alert's state if the note says that its sender has lost track of this firing, or else None."""
+    if note.status != UNHEARD or known is None or not known.firing or note.starts_at not in (None, known.starts_at):
+        return None
+    return msgspec.structs.replace(known, seen_at=min(known.seen_at, now - SILENT_MAX))
 
 
 def outages_among(beginnings: Sequence[StoredEvent]) -> list[list[StoredEvent]]:

@@ -23,7 +23,9 @@ Match: TypeAlias = tuple[tuple[str, str], ...]  # (label, glob) pairs that must 
 _UNDERSCORES: Final = str.maketrans("./", "__")
 MATCHES_MAX: Final = 64
 LABELS_MAX: Final = 16
+_CONTAINER_LABELS: Final = ("container_name", "container")
 DEFAULT_LABELS: Final = (
+    "exported_service",
     "service",
     "service_name",
     "app",
@@ -31,8 +33,7 @@ DEFAULT_LABELS: Final = (
     "container_label_com_docker_compose_service",
     "deployment",
     "statefulset",
-    "container_name",
-    "container",
+    *_CONTAINER_LABELS,
     "job",
     "monitor",
 )
@@ -146,7 +147,16 @@ class Matcher:
     def _by_name(self, labels: Mapping[str, str], subject: str) -> list[str]:
         """Return the service whose name equals a usual label or the subject, unless the alert is about a namesake."""
         named = next((labels[name] for name in DEFAULT_LABELS if labels.get(name) in self._names), subject)
-        return [named] if named in self._names and not self._excludes(named, labels) else []
+        if named not in self._names or self._excludes(named, labels):
+            return []
+        return [] if self._is_namesake_container(named, labels) else [named]
+
+    def _is_namesake_container(self, service: str, labels: Mapping[str, str]) -> bool:
+        """Whether only a container has the service's name, and belongs to another owner, such as a Job or a sidecar."""
+        workload = self._workloads.get(service)
+        naming = {name for name in DEFAULT_LABELS if labels.get(name) == service}
+        only_container = bool(naming) and naming.issubset(_CONTAINER_LABELS)
+        return only_container and workload is not None and workload.is_other_owner(labels)
 
     def _excludes(self, service: str, labels: Mapping[str, str]) -> bool:
         """Whether the labels contradict the service's workload or one of its `match:` entries."""

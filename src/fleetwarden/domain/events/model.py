@@ -17,8 +17,11 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.wall_time import from_wall
 
 __all__ = [
+    "DISMISSED",
     "FORMAT_LABEL",
     "RESOLVE_WITHIN",
+    "SILENT_MAX",
+    "UNHEARD",
     "AlertState",
     "EventClass",
     "FleetEvent",
@@ -29,7 +32,9 @@ __all__ = [
 
 FORMAT_LABEL = "fleetwarden_format"
 RESOLVE_WITHIN: Micros = 180 * SECOND  # a scrape, a rule evaluation and a delivery, at a minute each
-SILENT_MAX: Micros = 5 * 3600 * SECOND  # by default, Alertmanager repeats a firing alert every four hours
+SILENT_MAX: Micros = 13 * 3600 * SECOND  # kube-prometheus repeats a firing alert every 12 hours
+UNHEARD = "unheard"  # the status of a note that its sender has lost track of an alert, which is no recovery
+DISMISSED = "dismissed"  # the status of a resolution by a person
 
 
 class Severity(StrEnum):
@@ -97,6 +102,12 @@ class FleetEvent(Record):
         return self.labels.get("alertname") or self.subject
 
     @property
+    def runbook_url(self) -> str:
+        """Return the link to the alert's runbook, or ""."""
+        given = (self.annotations.get(name, "") for name in ("runbook_url", "runbook"))
+        return next((url for url in given if url.startswith(("https://", "http://"))), "")
+
+    @property
     def format(self) -> str:
         """The body's format. It differs from `source` for a generic body that names its sender."""
         return "generic" if self.labels.get(FORMAT_LABEL) == "generic" else self.source
@@ -104,6 +115,16 @@ class FleetEvent(Record):
     @property
     def resolved(self) -> bool:
         return self.phase is Phase.RESOLVED
+
+    def as_resolved(self, status: str = "resolved") -> FleetEvent:
+        """Return the event that resolves this firing one."""
+        starts_at = None if self.repeating else self.starts_at
+        ended = {"phase": Phase.RESOLVED, "status": status, "severity": Severity.INFO, "ends_at": None}
+        return msgspec.structs.replace(self, **ended, starts_at=starts_at)
+
+    def as_unheard(self) -> FleetEvent:
+        """Return the note that takes the place of this resolution, because its sender has observed no recovery."""
+        return msgspec.structs.replace(self, phase=Phase.NOTE, class_=EventClass.NONE, status=UNHEARD)
 
 
 class StoredEvent(Record):
@@ -157,7 +178,7 @@ class AlertState(Record):
     """An alert's state according to its latest event, `event_seq`.
 
     `changed_at` is the sender's time of the change, capped at the storage time. `starts_at` identifies the outage, if
-    the sender gives it.
+    the sender gives it. An `UNHEARD` note sets `seen_at` back, so that the alert stops counting as evidence at once.
     """
 
     alert: str

@@ -37,11 +37,23 @@ _NAMESPACES: Final = ("exported_namespace", "namespace", "kubernetes_namespace")
 _PODS: Final = ("exported_pod", "pod", "kubernetes_pod_name")
 _KUBERNETES_KINDS: Final = (WorkloadKind.DEPLOYMENT, WorkloadKind.STATEFUL_SET)
 # With one of these labels, `pod` names the exporter that has reported the object.
-_OTHER_OBJECTS: Final = ("daemonset", "job_name", "horizontalpodautoscaler", "poddisruptionbudget", "resourcequota")
-_APPLICATION_NAMES: Final = ("workload", "service", "service_name", "app", "app_kubernetes_io_name", "job")
+_AUTOSCALER: Final = "horizontalpodautoscaler"
+_OTHER_OBJECTS: Final = ("daemonset", "job_name", _AUTOSCALER, "poddisruptionbudget", "resourcequota")
+_APPLICATION_NAMES: Final = (
+    "workload",
+    "exported_service",
+    "service",
+    "service_name",
+    "app",
+    "app_kubernetes_io_name",
+    "job",
+)
 WORKLOAD_LABELS: Final = (_PROJECT, _COMPOSE_SERVICE, _STACK, _SWARM_SERVICE, *_NAMESPACES, *_PODS, "cluster", "name")
 
 _DEPLOYMENT_POD = re.compile(r"(.+)-[4-9bcdf]{6,10}-[a-z0-9]{5}")  # a template's hash has only these characters
+_POD_NAME_MAX: Final = 63  # Kubernetes cuts a generated name before its random suffix to stay within this length
+_POD_SUFFIX_LENGTH: Final = 5
+_CUT_HASH = re.compile(r"(.+)-[4-9bcdf]{0,10}")
 _STATEFUL_SET_POD = re.compile(r"(.+)-\d+")
 _COMPOSE_CONTAINER = re.compile(r"(.+)[-_]\d+")
 _SWARM_TASK = re.compile(r"(.+)\.[a-z0-9]+\.[a-z0-9]{25}")  # the service, the slot or node, and the task's id
@@ -61,7 +73,16 @@ class Workload(Record):
         if self.kind is WorkloadKind.COMPOSE:
             container_prefixes = (f"{self.scope}{separator}{self.name}" for separator in "-_")
             return ((self.kind, self.scope, self.name), *((self.kind, "", prefix) for prefix in container_prefixes))
+        if self.kind is WorkloadKind.DEPLOYMENT:
+            names = dict.fromkeys((self.name, self.name[: _POD_NAME_MAX - _POD_SUFFIX_LENGTH]))
+            return tuple((self.kind, self.scope, name) for name in names)
         return ((self.kind, self.scope if self.kind in _KUBERNETES_KINDS else "", self.name),)
+
+    def is_other_owner(self, labels: Mapping[str, str]) -> bool:
+        """Whether the labels name a Kubernetes pod or object that does not belong to this workload."""
+        if self.kind not in _KUBERNETES_KINDS or not _first(labels, (*_KUBERNETES_KINDS, *_OTHER_OBJECTS, *_PODS)):
+            return False
+        return set(self.keys).isdisjoint(_owner_keys(self.scope, labels))
 
     def excludes(self, labels: Mapping[str, str]) -> bool:
         """Whether the labels place an alert elsewhere, so that the alert can only be about a namesake."""
@@ -112,7 +133,18 @@ def container_keys(labels: Mapping[str, str]) -> list[Key]:
 
 def _kubernetes_keys(namespace: str, labels: Mapping[str, str]) -> list[Key]:
     """Return the workload that a label names, or else the pod's owner and the application's names."""
+    keys = _owner_keys(namespace, labels)
+    if _first(labels, (*_KUBERNETES_KINDS, *_OTHER_OBJECTS)):
+        return keys
+    names = [labels[label] for label in _APPLICATION_NAMES if labels.get(label)]
+    return keys + [(kind, namespace, name) for name in names for kind in _KUBERNETES_KINDS]
+
+
+def _owner_keys(namespace: str, labels: Mapping[str, str]) -> list[Key]:
+    """Return the workload that a label names, or else the possible owners of the pod."""
     keys: list[Key] = [(kind, namespace, labels[kind]) for kind in _KUBERNETES_KINDS if labels.get(kind)]
+    if not keys and labels.get(_AUTOSCALER):  # charts and `kubectl autoscale` name an autoscaler after its workload
+        return [(kind, namespace, labels[_AUTOSCALER]) for kind in _KUBERNETES_KINDS]
     if keys or _first(labels, _OTHER_OBJECTS):
         return keys
     pod = _first(labels, _PODS)
@@ -120,8 +152,12 @@ def _kubernetes_keys(namespace: str, labels: Mapping[str, str]) -> list[Key]:
         keys.append((WorkloadKind.DEPLOYMENT, namespace, owner[1]))
     if owner := _STATEFUL_SET_POD.fullmatch(pod):
         keys.append((WorkloadKind.STATEFUL_SET, namespace, owner[1]))
-    names = [labels[label] for label in _APPLICATION_NAMES if labels.get(label)]
-    return keys + [(kind, namespace, name) for name in names for kind in _KUBERNETES_KINDS]
+    if len(pod) == _POD_NAME_MAX:  # the name may have been cut within the template's hash, or before it
+        prefix = pod[:-_POD_SUFFIX_LENGTH]
+        if owner := _CUT_HASH.fullmatch(prefix):
+            keys.append((WorkloadKind.DEPLOYMENT, namespace, owner[1]))
+        keys.append((WorkloadKind.DEPLOYMENT, namespace, prefix))
+    return keys
 
 
 def _first(labels: Mapping[str, str], names: tuple[str, ...]) -> str:

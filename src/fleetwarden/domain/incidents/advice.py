@@ -11,9 +11,10 @@ from collections.abc import Callable, Sequence
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.availability.judgement import failed_replicas, has_failed, is_failing_with_node
+from fleetwarden.domain.availability.judgement import failed_replicas, has_failed, is_failing_with_node, is_healthy
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.failures import Failing
 from fleetwarden.domain.fleet import (
     Inactive,
     InstanceStatus,
@@ -30,15 +31,27 @@ from fleetwarden.domain.incidents.model import Fault, Handler, NextStep, Remedy
 from fleetwarden.domain.incidents.rollout_status import RolloutState
 from fleetwarden.domain.incidents.situation import APPROVAL_CAUSES, SHOWN_MIN, Situation, failed_at
 from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.domain.reasons import Reason, sentences
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.database_errors import DATABASE_UNAVAILABLE
-from fleetwarden.domain.rollouts.releases import APPROVAL, Origin
-from fleetwarden.domain.rollouts.rollback import Escalate
-from fleetwarden.domain.rollouts.rollback_decision import target_of
+from fleetwarden.domain.releases import versions
+from fleetwarden.domain.releases.database_errors import DATABASE_UNAVAILABLE
+from fleetwarden.domain.releases.history import APPROVAL, Origin
+from fleetwarden.domain.releases.rollback import Escalate
+from fleetwarden.domain.releases.rollback_decision import target_of
 from fleetwarden.domain.sentences import clipped, prose
 
-__all__ = ["ADVICE", "STUCK_MIN", "TEXT_MAX", "Advice", "advise", "obstacle_text", "release_failure"]
+__all__ = [
+    "ADVICE",
+    "STUCK_MIN",
+    "TEXT_MAX",
+    "Advice",
+    "advise",
+    "obstacle_text",
+    "release_failure",
+    "rollback_failure",
+]
 
 TEXT_MAX = 500
 STUCK_MIN: Micros = 30 * SECOND  # a replica has to be starting for this long before its restart is offered
@@ -259,7 +272,7 @@ def _is_on_probation(situation: Situation) -> bool:
     release = situation.unresolved_release
     if release is None or release.rollback is None:
         return False
-    if release.left_alone:  # another member of its application has gone back, so this release cannot be kept
+    if situation.goes_back:  # another member of its application has gone back, so this release cannot be kept
         return False
     return release.rollback.provisional and not has_failed(situation.seen)
 
@@ -274,7 +287,7 @@ def _second_rollback(situation: Situation, steps: tuple[NextStep, ...]) -> Advic
     if rollback is not None and rollback.failure is not None:
         return _person("Its last rollback has failed", remedies.inspect(name), *steps[1:])
     if target is not None:
-        first = replace(steps[0], command=f"fleetwarden rollback {name} {target.params['version']} --reason …")
+        first = replace(steps[0], command=command_of(Verb.ROLL_BACK_TO, name, ref=str(target.params["version"])))
     else:
         first = remedies.inspect(name)
     return _person("It has been rolled back once", first, *steps[1:])
@@ -371,6 +384,24 @@ def _running_action(fault: Fault, situation: Situation) -> Advice | None:
     return _plane(text, remedies.follow_rollback(name))
 
 
+def _open_alert(fault: Fault, situation: Situation) -> Advice | None:
+    """Explain an incident that only an alert or the return of its revision keeps open."""
+    name, alert = fault.service, situation.alert_behind(fault)
+    is_kept_open = alert is not None or situation.is_back_unverified(fault)
+    if not is_kept_open or situation.unresolved_release is not None or not situation.is_idle:
+        return None
+    if not is_healthy(situation.seen):
+        return None
+    if alert is not None and not alert.firing:
+        return _person("Nothing shows whether it serves", remedies.dismiss_alerts(name), remedies.inspect(name))
+    if situation.has_returned and situation.latest is not None:
+        label = f"Revert it in the source that {situation.latest.tool or 'the other tool'} applies"
+        return _person("", remedies.explained(name, label), remedies.roll_back(name, ""))
+    is_watched = situation.latest is not None and situation.latest.phase is Phase.WATCHING
+    text = "The incident ends when that alert resolves"
+    return _plane(text, remedies.inspect(name)) if is_watched else _person(text, remedies.inspect(name))
+
+
 def _awaited_verdict(_: Fault, situation: Situation) -> Advice | None:
     """Report a failing release whose watch has no verdict."""
     if situation.watched is None:
@@ -435,6 +466,7 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _ending_rollout,
     _left_alone,
     _running_action,
+    _open_alert,
     _awaited_verdict,
     _blocked_repair,
     _usual_repair,
@@ -594,10 +626,7 @@ def obstacle_text(fault: Fault, situation: Situation) -> str:
         return ""
     if block.cause is Cause.INCURABLE:
         return "a restart cannot help, or might do harm"
-    if block.cause is Cause.ON_REQUEST:  # the text ends with a command, which the steps offer already
-        without_command = block.text.partition(": fleetwarden ")[0]
-        return clipped(without_command, TEXT_MAX)
-    return clipped(block.text, TEXT_MAX)
+    return clipped(block.reason, TEXT_MAX)
 
 
 def _quarantine_warning(situation: Situation) -> str:
@@ -618,9 +647,22 @@ def _is_fault_of_release(fault: Fault, situation: Situation) -> bool:
     return release is not None and fault.failed_version == release.revision.version and not situation.is_superseded
 
 
-def release_failure(fault: Fault, situation: Situation) -> str:
-    """Return why the release that caused the fault has failed, or ""."""
+def release_failure(fault: Fault, situation: Situation) -> Reason | None:
+    """Return why the release that caused the fault has failed, and why its rollback has, if that has failed too."""
     release = situation.release
     if release is None or release.failure is None or not _is_fault_of_release(fault, situation):
-        return ""
-    return release.failure.text
+        return None
+    if (rollback := rollback_failure(situation)) is None:
+        return release.failure.reason
+    return sentences(release.failure.reason, rollback, output=rollback.output)
+
+
+def rollback_failure(situation: Situation) -> Reason | None:
+    """Return why the rollback of the last failed release has failed, if it has."""
+    release, rollback = situation.release, situation.rollback
+    if release is None or rollback is None or rollback.number <= release.number:
+        return None
+    if rollback.failure is None or not rollback.has_failed:
+        return None
+    cause = rollback.failure.reason
+    return Failing.ROLLBACK_FAILED_TOO.of(version=rollback.revision.version, cause=cause, output=cause.output)

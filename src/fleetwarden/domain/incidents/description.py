@@ -12,19 +12,29 @@ from fleetwarden.domain.availability.judgement import (
     is_stop_tolerated,
     judge,
 )
+from fleetwarden.domain.availability.symptoms import OpenAlert
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, InvalidEntry, ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents import remedies
-from fleetwarden.domain.incidents.advice import STUCK_MIN, TEXT_MAX, advise, obstacle_text, release_failure
+from fleetwarden.domain.incidents.advice import (
+    STUCK_MIN,
+    TEXT_MAX,
+    advise,
+    obstacle_text,
+    release_failure,
+    rollback_failure,
+)
 from fleetwarden.domain.incidents.model import Fault, Handler, NextStep
 from fleetwarden.domain.incidents.situation import RELAPSE, REPEATED_FAILURE, Situation
 from fleetwarden.domain.incidents.states import Finding
 from fleetwarden.domain.lifecycles import FaultState, Phase
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import FailureCause, Release
-from fleetwarden.domain.rollouts.serving import answers_again
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.releases import versions
+from fleetwarden.domain.releases.history import FailureCause, Release
 from fleetwarden.domain.sentences import clipped, listed
+from fleetwarden.domain.watches.serving import is_unanswered
 
 __all__ = ["describe", "describe_invalid", "describe_undeclared"]
 
@@ -55,13 +65,18 @@ def describe(fault: Fault, finding: Finding, situation: Situation) -> Fault:
 def describe_invalid(fault: Fault, entry: InvalidEntry) -> Fault:
     """Return the fault with the text for an invalid entry in the registry."""
     title = f"{fault.service} has an invalid entry, so it is neither observed nor repaired"
-    fault = replace(fault, cause=clipped(entry.problem, TEXT_MAX))
+    fault = replace(fault, cause=_reported(entry.problem))
     return _titled(fault, title, remedies.correct_entry(fault.service))
 
 
 def describe_undeclared(fault: Fault) -> Fault:
     """Return the fault with the text for a service that has been removed from the registry."""
     return _titled(fault, f"{fault.service} is no longer declared")
+
+
+def _reported(text: str, output: str = "") -> Reason | None:
+    """Return what an observer or a controller has reported as a cause, or None if that is empty."""
+    return as_observed(clipped(text, TEXT_MAX), output) if text else None
 
 
 def _titled(fault: Fault, title: str, *steps: NextStep) -> Fault:
@@ -90,7 +105,7 @@ def _with_escalation(fault: Fault, situation: Situation) -> Fault:
         return fault
     if escalation.code == RELAPSE and fault.cause:  # a relapse only reports a crash, so the known cause says more
         return fault
-    return replace(fault, cause=clipped(escalation.reason, TEXT_MAX))
+    return replace(fault, cause=_reported(escalation.reason))
 
 
 def _exemption(situation: Situation) -> str:
@@ -109,7 +124,7 @@ def _unobserved(fault: Fault, situation: Situation) -> Fault:
     cause = block.reason or f"{service.substrate or 'its observer'} gives no observation"
     cause = f"host {service.host}: {cause}" if service.host and service.host not in cause else cause
     return _titled(
-        replace(fault, cause=clipped(cause, TEXT_MAX)),
+        replace(fault, cause=_reported(cause)),
         f"{service.name} cannot be observed, so it is not repaired",
         remedies.for_block(replace(block, cause=Cause.UNOBSERVED), ""),
     )
@@ -120,35 +135,39 @@ def _unobserved(fault: Fault, situation: Situation) -> Fault:
 
 def _failed(fault: Fault, situation: Situation) -> Fault:
     """Describe a service that is failing."""
-    cause = clipped(_cause(fault, situation), TEXT_MAX)
+    cause = _cause(fault, situation)
     return _with_advice(replace(fault, title=_title(fault, situation), cause=cause), situation)
 
 
-def _cause(fault: Fault, situation: Situation) -> str:
+def _cause(fault: Fault, situation: Situation) -> Reason | None:
     """Return the best explanation of a failure: a failed replica's, a failed release's, or the last known one."""
     seen, release_cause = situation.seen, release_failure(fault, situation)
-    failed = failed_replicas(seen)
+    if release_cause is not None and rollback_failure(situation) is not None:
+        return release_cause  # the replicas show only one of the two failures
+    failed, service_cause = failed_replicas(seen), _reported(seen.detail)
     unready = failed or [each for each in seen.instances if each.status is not InstanceStatus.UP]
-    replica_cause = next((each.detail for each in unready if each.detail), "")
+    replica_cause = next((_reported(each.detail, each.output) for each in unready if each.detail), None)
     # A protected replica is in a start that may take long. Any other unready one is restarting after the known failure.
     is_restarting = bool(unready) and not unready[0].protected
     if failed:
-        candidates = (replica_cause, seen.detail, release_cause, fault.cause)
-    elif is_restarting:
-        candidates = (release_cause, replica_cause, fault.cause, seen.detail)
+        candidates = (replica_cause, service_cause, release_cause, fault.cause)
+    elif is_restarting and (seen.stepping or unready[0].starting_since or unready[0].pid):
+        candidates = (release_cause, fault.cause, replica_cause, service_cause)  # its repair is no cause
+    elif is_restarting:  # its program does not run yet, and its platform says why
+        candidates = (release_cause, replica_cause, fault.cause, service_cause)
     else:
-        candidates = (release_cause, replica_cause, seen.detail, _slow_start_detail(seen) or fault.cause)
-    return next(filter(None, candidates), "")  # the first that is not empty
+        candidates = (release_cause, replica_cause, service_cause, _slow_start_detail(seen) or fault.cause)
+    return next(filter(None, candidates), None)
 
 
-def _slow_start_detail(seen: ObservedService) -> str:
-    """Return the status text of a replica that has been starting for longer than STUCK_MIN, or "" if there is none."""
+def _slow_start_detail(seen: ObservedService) -> Reason | None:
+    """Return the state of a replica that has been starting for longer than STUCK_MIN, or None if there is none."""
     for replica in seen.instances:
         left_to_start = replica.protected  # it may be migrating or recovering data, so the plane does not stop it
         starting_for = seen.observed_at - (replica.starting_since or 0)
         if left_to_start and starting_for > STUCK_MIN:
-            return clipped(replica.detail or "still starting", TEXT_MAX)
-    return ""
+            return _reported(replica.detail or "still starting", replica.output)
+    return None
 
 
 def _title(fault: Fault, situation: Situation) -> str:
@@ -160,18 +179,27 @@ def _title(fault: Fault, situation: Situation) -> str:
         return _title_without_status(fault, situation)
     if seen.presence is not Presence.STARTED:
         return f"{fault.service} is not started"
+    alert = situation.alert_behind(fault)
+    if alert is not None and is_healthy(seen):  # the count of ready replicas would mislead
+        return _title_with_alert(fault, situation, alert)
+    if situation.is_back_unverified(fault) and is_healthy(seen):
+        failed = f"{_failed_name(fault, situation)} {_ending(situation.release)}"
+        return f"{fault.service} {failed}, and that revision was applied again"
     state = _state_of_release(fault, situation) or _state_of_replicas(fault, situation)
-    if _fails_port_check(situation):  # a replica that merely runs counts as ready, so the count would mislead
+    if is_unanswered(situation.unresolved_release, seen):  # the replicas count as ready, which would mislead
         return f"{fault.service} {state}, and does not answer on its port"
     return f"{fault.service} {state}, {_count(fault)}"
 
 
-def _fails_port_check(situation: Situation) -> bool:
-    """Whether a release that has failed the port check still runs, and has not answered since."""
-    release = situation.unresolved_release
-    if release is None or release.cause is not FailureCause.PORT:
-        return False
-    return not answers_again(situation.seen)
+def _title_with_alert(fault: Fault, situation: Situation, alert: OpenAlert) -> str:
+    """Return the title of a ready service whose alert has not resolved since its release failed."""
+    title = f"{fault.service} {_failed_name(fault, situation)} {_ending(situation.release)}, and {alert.state}"
+    if situation.unresolved_release is not None:
+        return title
+    if situation.has_returned:
+        return f"{title}; that revision was applied again"
+    running = listed(_other_versions(fault, situation))
+    return abbreviated(f"{title}; {running} runs now") if running else title
 
 
 def _title_without_status(fault: Fault, situation: Situation) -> str:

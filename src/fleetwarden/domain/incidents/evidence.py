@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 
+from fleetwarden.domain.failures import Failing
 from fleetwarden.domain.incidents.model import Incident
-from fleetwarden.domain.redaction import split_output
+from fleetwarden.domain.reasons import Reason, sentences
 
 __all__ = ["cause_and_output"]
 
@@ -14,10 +15,22 @@ _LINK = re.compile(r"https?://")
 _FATAL = re.compile(r"\bFATAL\b|^panic:|^[\w.]*(Error|Exception): ")
 
 
-def cause_and_output(incident: Incident) -> tuple[str, str]:
-    """Return the cause that the plane has found, and the service's own words. Either may be ""."""
-    cause, quoted_output = split_output(incident.cause)
-    return cause, quoted_output or _telling_line(incident)
+def cause_and_output(incident: Incident) -> tuple[Reason | None, str]:
+    """Return the cause that the plane has found, if any, and the service's own words, or ""."""
+    parts = [each for each in (incident.cause, _telling_warning(incident)) if each is not None]
+    cause = sentences(*parts) if parts else None
+    return cause, (cause.output if cause else "") or _telling_line(incident)
+
+
+def _telling_warning(incident: Incident) -> Reason | None:
+    """Quote the platform's latest warning, unless the cause does. A back-off only repeats that the replica fails."""
+    warnings = () if incident.output is None else incident.output.warnings
+    latest = next((each for each in reversed(warnings) if not each.startswith("BackOff: ")), "")
+    message = latest.partition(": ")[2]
+    observed = (each for each in incident.cause.parts() if isinstance(each, str)) if incident.cause else ()
+    if not message or any(message in each for each in observed):
+        return None
+    return Failing.PLATFORM_WARNING.of(event=latest)
 
 
 def _telling_line(incident: Incident) -> str:

@@ -171,7 +171,7 @@ def notified(incident: Incident, group: Group, severity: str, now: Micros) -> In
         announced=tuple(each.name for each in incident.services if each.failing or each.name in announced_before),
         relapsed=(),
     )
-    return _logged(after, now, f"Notified as {severity}")
+    return _logged(after, now, f"Raised as {severity}")
 
 
 def resolved(incident: Incident, now: Micros) -> Incident:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import StrEnum, auto
 
+from fleetwarden.domain import reasons
 from fleetwarden.domain.identifiers import Micros, show_id
 from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.records import Record
 
 __all__ = [
@@ -90,6 +92,7 @@ class NextStep(Record):
     """One thing for a person to do: a `label` such as "Approve the rollback to 1.1", and the `command` for it.
 
     `kind` is the kind of action that the step requests or approves. `Remedy` gives the meaning of `ref`.
+    `verb` says what the command does, and is None in the incidents of releases up to 0.5.0.
     """
 
     action: Remedy
@@ -98,6 +101,8 @@ class NextStep(Record):
     service: str = ""
     kind: str = ""
     ref: str = ""
+    verb: Verb | None = None
+    record: str = ""  # the id of the record that its command shows
 
 
 class Output(Record):
@@ -108,7 +113,12 @@ class Output(Record):
     version: str = ""
     ended: str = ""  # how the run has ended, if it has
     lines: tuple[str, ...] = ()
-    restarted: bool = False  # the replica has crashed, and the lines continue with its next run
+    restarted: bool = False  # the replica has crashed, and the lines may continue with its next run
+    warnings: tuple[str, ...] = ()  # the platform's events about the replica, oldest first
+
+    @property
+    def shows_crash(self) -> bool:
+        return bool(self.ended) or self.restarted
 
 
 class Fault(Record):
@@ -143,6 +153,7 @@ class Fault(Record):
     application: str = ""  # the id of the release, if that covers several services
     failed_version: str | None = None  # of the release that caused the fault; "" if that release has no version
     release: int | None = None  # the action that rolled that release out
+    alert: str = ""  # the name of an alert that has not resolved since that release
     unrelated_until: Micros = 0  # a release that had failed by then did not cause the current failure
 
     # The notification, from `urgency.urgency`.
@@ -155,7 +166,7 @@ class Fault(Record):
     steps: tuple[NextStep, ...] = ()
     requested: str = ""  # the approval among the steps that a person has requested, and so knows of
     title: str = ""  # one sentence with the service and its state
-    cause: str = ""
+    cause: reasons.Reason | None = None
     blocked_by: str = ""
     progress: str = ""  # what the plane is doing, or why it is doing nothing
 
@@ -190,11 +201,12 @@ class Affected(Record):
 
 
 class Entry(Record):
-    """A line of the timeline. `ref` is the id of the record behind it, or ""."""
+    """A line of the timeline. `ref` is the id of the record behind it, or "". `cause` follows the `text`."""
 
     at: Micros
     text: str
     ref: str = ""
+    cause: reasons.Reason | None = None
 
 
 class Incident(Record):
@@ -223,7 +235,7 @@ class Incident(Record):
     failing: int = 0
     groups: tuple[str, ...] = ()
     storms: tuple[str, ...] = ()
-    cause: str = ""
+    cause: reasons.Reason | None = None
     output: Output | None = None
     blocked_by: str = ""
     progress: str = ""

@@ -12,6 +12,7 @@ from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.next_steps import Verb, command_of
 
 __all__ = [
     "abort",
@@ -23,6 +24,7 @@ __all__ = [
     "confirm",
     "correct_entry",
     "decision_key",
+    "dismiss_alerts",
     "explained",
     "fix_forward",
     "follow_rollback",
@@ -61,7 +63,7 @@ _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
     Cause.DEPENDENCY: (Remedy.INSPECT, "Check its dependency {ref}"),
     Cause.ROLLBACK: (Remedy.ROLL_BACK, "Roll it back"),
     Cause.DRIFT: (Remedy.RESOLVE_DRIFT, "Adopt or revert the change made outside fleetwarden"),
-    Cause.INCURABLE: (Remedy.INSPECT, "The plane will not restart it: read its logs and fix the cause"),
+    Cause.INCURABLE: (Remedy.INSPECT, "The plane is not restarting it now: read its logs and fix the cause"),
     Cause.UNKNOWN_OUTCOME: (Remedy.SETTLE, "Check whether its last action took effect, and settle it"),
     Cause.UNOBSERVED: (Remedy.INSPECT, "Check the host, engine or cluster"),
     Cause.UNSUPPORTED: (Remedy.INSPECT, "The plane cannot {verb}: repair it by hand"),
@@ -96,17 +98,22 @@ def for_block(block: Block, replica: str) -> NextStep:
     if requests_action and kind == Kind.DEPLOY:  # a command to deploy needs the version, which the block lacks
         return inspect(block.service, f"Its deploy is blocked until {block.condition}")
     replica_to_restart = replica if requests_action and kind == Kind.RESTART else ""
-    command = block.command
-    if replica_to_restart:  # insert the parameter before the command's first option
-        command = command.replace(" --", f" --param replica={replica_to_restart} --", 1)
     return NextStep(
         action=remedy,
         label=label or f"Its {action} is blocked until {block.condition}",
-        command=command,
-        service=block.ref if block.cause is Cause.DEPENDENCY else block.service,
+        command=command_of(block.verb, block.subject, kind=block.kind, ref=block.ref, replica=replica_to_restart),
+        service=block.subject,
         kind=kind,
         ref=block.ref if remedy is Remedy.SETTLE else replica_to_restart,
+        verb=block.verb,
     )
+
+
+def _step(verb: Verb, service: str, label: str, action: Remedy = Remedy.INSPECT, *, ref: str = "") -> NextStep:
+    """Return the step with the command of this verb."""
+    command = command_of(verb, service, ref=ref)
+    kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else ""
+    return NextStep(action=action, label=label, command=command, service=service, kind=kind, ref=ref, verb=verb)
 
 
 def approve(approval: ActionApproval, current: str) -> NextStep:
@@ -120,19 +127,13 @@ def approve(approval: ActionApproval, current: str) -> NextStep:
     if request.kind == Kind.ROLLBACK and current in (target, params.get("version")):
         params = {"version": _PREVIOUS}
     label = f"Approve the {action_phrase(request.kind, params)}"
-    return NextStep(
-        action=Remedy.APPROVE,
-        label=f"{label} (dry run)" if request.dry_run else label,
-        command=f"fleetwarden approvals grant {approval.id}",
-        service=request.target,
-        kind=request.kind,
-        ref=approval.id,
-    )
+    label += " (dry run)" if request.dry_run else ""
+    return replace(_step(Verb.GRANT, request.target, label, Remedy.APPROVE, ref=approval.id), kind=request.kind)
 
 
 def approve_all(count: int) -> NextStep:
     """Return the step that leads to the approvals of several repairs."""
-    return NextStep(action=Remedy.APPROVE, label=f"Approve the {count} repairs", command="fleetwarden approvals list")
+    return _step(Verb.LIST_APPROVALS, "", f"Approve the {count} repairs", Remedy.APPROVE)
 
 
 def roll_back(service: str, version: str, current: str = "") -> NextStep:
@@ -143,44 +144,34 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
     without_digest = version.partition("@")[0]
     looks_like_current = bool(version) and current in (version, without_digest)
     target = _PREVIOUS if looks_like_current else version
-    command = f"fleetwarden rollback {service} --reason …"
-    return NextStep(
-        action=Remedy.ROLL_BACK,
-        label=f"Roll back to {abbreviated(target)}" if target else "Roll it back now",
-        command=command,
-        service=service,
-        kind=Kind.ROLLBACK,
-    )
+    label = f"Roll back to {abbreviated(target)}" if target else "Roll it back now"
+    return _step(Verb.ROLL_BACK, service, label, Remedy.ROLL_BACK)
 
 
 def roll_back_update(service: str, version: str, at: Micros) -> NextStep:
     """Return the step that takes back a recent update which has passed its watch, and restores its snapshot."""
     label = f"If its update to {abbreviated(version)} on {rfc3339(at)[:10]} is the cause, roll that back with its data"
-    command = f"fleetwarden rollback {service} --with-data --reason …"
-    return replace(roll_back(service, ""), label=label, command=command)
+    return _step(Verb.ROLL_BACK_WITH_DATA, service, label, Remedy.ROLL_BACK)
 
 
 def roll_back_if_stuck(service: str) -> NextStep:
     """Return the step that rolls back a release which may only be slow to start."""
-    return replace(roll_back(service, ""), label=_IF_STUCK)
+    return _step(Verb.ROLL_BACK, service, _IF_STUCK, Remedy.ROLL_BACK)
 
 
 def abort(service: str) -> NextStep:
     """Return the step that aborts a deploy which may only be slow."""
-    return replace(roll_back_if_stuck(service), command=f"fleetwarden rollout abort {service}")
+    return _step(Verb.ABORT, service, _IF_STUCK, Remedy.ROLL_BACK)
 
 
 def abort_rollback(service: str) -> NextStep:
     """Return the step that aborts a rollback whose revision may not fit the data."""
-    step = inspect(service, "If it fails on the later release's data, restore the data or abort the rollback")
-    return replace(step, command=f"fleetwarden rollout abort {service}")
+    return _step(Verb.ABORT, service, "If it fails on the later release's data, restore the data or abort the rollback")
 
 
 def restore_rest(service: str) -> NextStep:
     """Return the step that closes the incident once a person has completed a partial rollback."""
-    label = "Restore the rest with the tool that released it, and then close this incident"
-    command = f"fleetwarden rollout accept {service}"
-    return NextStep(action=Remedy.INSPECT, label=label, command=command, service=service)
+    return _step(Verb.ACCEPT, service, "Restore the rest with the tool that released it, and then close this incident")
 
 
 def try_it(service: str, action: str, backup_at: Micros | None) -> NextStep:
@@ -194,13 +185,12 @@ def try_it(service: str, action: str, backup_at: Micros | None) -> NextStep:
 
 def confirm(service: str) -> NextStep:
     """Return the step that closes the incident if the old revision works on migrated data."""
-    return replace(restore_rest(service), label="If it works, close this incident")
+    return _step(Verb.ACCEPT, service, "If it works, close this incident")
 
 
 def fix_forward(service: str, backup_at: Micros | None = None) -> NextStep:
     """Return the step that advises a fix or a restore, for an old revision that fails on migrated data."""
-    step = inspect(service, f"Release a fix, or restore {_backup(backup_at)}")
-    return replace(step, command="fleetwarden updates", ref="migrated")
+    return _step(Verb.LIST_UPDATES, service, f"Release a fix, or restore {_backup(backup_at)}", ref="migrated")
 
 
 def _backup(at: Micros | None) -> str:
@@ -210,37 +200,33 @@ def _backup(at: Micros | None) -> str:
 
 def reunite(service: str) -> list[NextStep]:
     """Return the steps for an application whose services run different releases."""
-    fix = inspect(service, "Release a fix, which updates them together")
-    fix = replace(fix, command="fleetwarden updates", ref="split")
-    return [fix, replace(restore_rest(service), label="If they work together, close this incident")]
+    fix = _step(Verb.LIST_UPDATES, service, "Release a fix, which updates them together", ref="split")
+    return [fix, _step(Verb.ACCEPT, service, "If they work together, close this incident")]
 
 
 def unblock(service: str) -> NextStep:
     """Return the step that shows what has stalled a rollout."""
-    step = inspect(service, "Remove the cause, and it goes on")
-    return replace(step, command=f"fleetwarden rollout status {service}", ref="restore")
+    return _step(Verb.SHOW_ROLLOUT, service, "Remove the cause, and it goes on", ref="restore")
 
 
 def restore_by_hand(service: str) -> NextStep:
     """Return the step that ends a stalled restore, and starts the service on the data as it is."""
-    return replace(restore_rest(service), label="Or let it start on that data, as after you have restored it by hand")
+    return _step(Verb.ACCEPT, service, "Or let it start on that data, as after you have restored it by hand")
 
 
 def start_anyway(service: str) -> NextStep:
     """Return the step that starts stopped replicas on data that may not fit them."""
-    return replace(restore_rest(service), label="Or let it start on the data of the other version")
+    return _step(Verb.ACCEPT, service, "Or let it start on the data of the other version")
 
 
 def restore_snapshot(service: str) -> NextStep:
     """Return the step that lists the snapshots of a service without a good version to roll back to."""
-    step = inspect(service, "Deploy a fix, or restore the snapshot of a version that worked")
-    return replace(step, command=f"fleetwarden snapshots list {service}")
+    return _step(Verb.LIST_SNAPSHOTS, service, "Deploy a fix, or restore the snapshot of a version that worked")
 
 
 def promote(service: str) -> NextStep:
     """Return the step that lets a waiting deploy go on, by accepting its risk to the data."""
-    command = f"fleetwarden rollout promote {service}"
-    return NextStep(action=Remedy.INSPECT, label="If that is safe, let it go on", command=command, service=service)
+    return _step(Verb.PROMOTE, service, "If that is safe, let it go on")
 
 
 def restart(service: str, replica: str, label: str) -> NextStep:
@@ -251,42 +237,45 @@ def restart(service: str, replica: str, label: str) -> NextStep:
 
 def clear_quarantine(service: str, version: str) -> NextStep:
     """Return the step that lets a failed version be deployed again."""
-    command = f"fleetwarden quarantine clear {service} --reason …"
     label = f"If {abbreviated(version)} is not at fault, clear its quarantine"
-    return NextStep(action=Remedy.CLEAR_QUARANTINE, label=label, command=command, service=service)
+    return _step(Verb.CLEAR_QUARANTINE, service, label, Remedy.CLEAR_QUARANTINE)
 
 
 def clear_breaker() -> NextStep:
     """Return the step that resumes automatic repairs after a storm."""
-    label = "Once the cause is fixed, clear the circuit breaker"
-    return NextStep(action=Remedy.CLEAR_BREAKER, label=label, command="fleetwarden storm clear --reason …")
+    return _step(Verb.CLEAR_BREAKER, "", "Once the cause is fixed, clear the circuit breaker", Remedy.CLEAR_BREAKER)
 
 
 def correct_entry(service: str) -> NextStep:
     """Return the step that shows the problem of an invalid entry in the registry."""
-    return NextStep(action=Remedy.INSPECT, label="Correct its entry", command="fleetwarden status", service=service)
+    return _step(Verb.STATUS, service, "Correct its entry")
 
 
 def read_outcome(service: str, action: str) -> NextStep:
     """Return the step that shows why an action failed."""
-    return replace(inspect(service, "Read why it failed"), command=f"fleetwarden executions show {action}")
+    return replace(_step(Verb.SHOW_EXECUTION, service, "Read why it failed", ref=action), ref="", record=action)
 
 
 def explained(service: str, label: str) -> NextStep:
     """Return the step that has this label, and shows the plane's view of the service."""
-    return replace(inspect(service, label), command=f"fleetwarden explain {service}")
+    return _step(Verb.EXPLAIN, service, label)
+
+
+def dismiss_alerts(service: str) -> NextStep:
+    """Return the step that ends the alerts of which no resolution will come."""
+    return _step(Verb.DISMISS_ALERTS, service, "If it serves, dismiss its alert")
 
 
 def follow_rollback(service: str) -> NextStep:
     """Return the step that shows the progress of a rollback."""
-    return replace(inspect(service, "Follow the rollback"), command=f"fleetwarden rollout status {service}")
+    return _step(Verb.SHOW_ROLLOUT, service, "Follow the rollback")
 
 
 def follow_rollout(service: str) -> NextStep:
     """Return the step that shows the progress of a rollout."""
-    return replace(follow_rollback(service), label="Follow the rollout")
+    return _step(Verb.SHOW_ROLLOUT, service, "Follow the rollout")
 
 
 def inspect(service: str, label: str = "Read its logs") -> NextStep:
     """Return the step that has this label, and shows the service's logs."""
-    return NextStep(action=Remedy.INSPECT, label=label, command=f"fleetwarden logs {service}", service=service)
+    return _step(Verb.LOGS, service, label)

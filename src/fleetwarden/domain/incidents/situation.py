@@ -5,6 +5,7 @@ from __future__ import annotations
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
 from fleetwarden.domain.availability.judgement import Availability, has_failed, judge
 from fleetwarden.domain.availability.outages import Shortage
+from fleetwarden.domain.availability.symptoms import OpenAlert
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -13,10 +14,10 @@ from fleetwarden.domain.incidents.rollout_status import RolloutStatus
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import versions
-from fleetwarden.domain.rollouts.releases import Origin, Release, running_revisions
-from fleetwarden.domain.rollouts.rollback import Nothing
-from fleetwarden.domain.rollouts.rollback_decision import Decision
+from fleetwarden.domain.releases import versions
+from fleetwarden.domain.releases.history import Origin, Release, running_revisions
+from fleetwarden.domain.releases.rollback import Nothing
+from fleetwarden.domain.releases.rollback_decision import Decision
 
 __all__ = [
     "APPROVAL_CAUSES",
@@ -95,12 +96,14 @@ class Situation(Record):
     latest: Release | None = None  # the last release or rollback whose rollout has ended
     update: Release | None = None  # the running release, if it is recent, has passed its watch and has a snapshot
     remedy: Decision | None = None  # the decision on whether and how to roll back `release`
+    alerts: tuple[OpenAlert, ...] = ()  # the open ones that concern `release`
     backup_at: Micros | None = None  # the start of the deploy of `release`, if that made a backup
     accepted: bool = False  # a person has accepted the state that `release` has left
 
     # Releases of several services, which are the members of an application
     application: str = ""  # the id of such a release that is being rolled out or watched
     shared: ActionApproval | None = None  # the pending approval of another member's rollback, which covers this one
+    goes_back: bool = False  # the application of its running release has turned back
     split: str = ""  # another member, which is left on a different release
     beside_job: bool = False  # another member of `release` still runs a job, whose end decides what is left
 
@@ -196,6 +199,13 @@ class Situation(Record):
         return self.latest.number > self.release.number and not self.latest.is_rollback
 
     @property
+    def has_returned(self) -> bool:
+        """Whether a newer release has brought the failed revision back."""
+        if self.release is None or self.latest is None or not self.is_superseded:
+            return False
+        return self.latest.runs and self.latest.revision.matches(self.release.revision)
+
+    @property
     def unresolved_release(self) -> Release | None:
         """The failed release, if it still runs and somebody still has to deal with it. Otherwise None."""
         release = self.release
@@ -260,6 +270,16 @@ class Situation(Record):
         # A fault may be recorded a moment after the failure of the release that caused it.
         earliest_related = max(fault.since - SHOWN_MIN, fault.unrelated_until)
         return self.release if failed_at(self.release) >= earliest_related else None
+
+    def alert_behind(self, fault: Fault) -> OpenAlert | None:
+        """Return an alert that keeps the fault of a failed release open, whatever revision runs by now."""
+        return self.alerts[0] if self.alerts and self.release_behind(fault) is not None else None
+
+    def is_back_unverified(self, fault: Fault) -> bool:
+        """Whether another tool has brought back the revision that caused the fault, and its new watch has not ended."""
+        if self.latest is None or not self.has_returned or self.release_behind(fault) is None:
+            return False
+        return self.latest.origin is Origin.EXTERNAL and self.latest.phase is Phase.WATCHING
 
     def is_back_from_release(self, fault: Fault) -> bool:
         """Whether a release caused the fault, and the earlier revision is coming back or runs without a failure."""

@@ -296,7 +296,7 @@ def _without_last_failure(fault: Fault, situation: Situation) -> Fault:
         release=None,
         application="",
         escalation="",
-        cause="",
+        cause=None,
         unrelated_until=fault.ended_at,
     )
 
@@ -352,6 +352,8 @@ def _outlasts_health(fault: Fault, situation: Situation) -> bool:
     return any(
         (
             situation.unresolved_release is not None,
+            situation.alert_behind(fault) is not None,
+            situation.is_back_unverified(fault),
             situation.failing_change(fault) is not None,
             situation.is_on_migrated_data,
             situation.split,
@@ -372,8 +374,9 @@ def _precedes_rollback(fault: Fault, situation: Situation) -> bool:
 
 def _failing(fault: Fault, situation: Situation, overdue: Shortage | None) -> Fault:
     """Move a fault to FAILING. It opens an incident at once, unless it is only a routine or a slow start."""
-    seen = situation.seen
-    if situation.unresolved_release is not None:
+    seen, alert = situation.seen, situation.alert_behind(fault)
+    outlasts_release = alert is not None or situation.is_back_unverified(fault)
+    if situation.unresolved_release is not None or (outlasts_release and is_healthy(seen)):
         kind = IncidentKind.FAILED_RELEASE
     else:
         kind = IncidentKind.DEGRADED if seen.ready else IncidentKind.DOWN
@@ -384,11 +387,12 @@ def _failing(fault: Fault, situation: Situation, overdue: Shortage | None) -> Fa
         opens_at=fault.opens_at if situation.is_routine_start or slow_start else fault.since,
         ended_at=0,
         observer="",
-        cause="" if fault.observer else fault.cause,  # the cause of a lost observation is not that of this failure
+        cause=None if fault.observer else fault.cause,  # the cause of a lost observation is not that of this failure
         waits_for=_awaited_dependency(situation),
         was_down=fault.was_down or not seen.ready,
         relapsed=fault.relapsed or fault.has_ended,
         release_state=_release_state(situation),
+        alert="" if alert is None else alert.name,
     )
 
 
@@ -425,6 +429,7 @@ def _recovering(fault: Fault, situation: Situation) -> Fault | None:
         observed_at=situation.seen.observed_at,
         relapsed=fault.relapsed or fault.has_ended,
         waits_for="",
+        alert="",
     )
 
 

@@ -6,12 +6,14 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.failures import Failing
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.grouping import Group, roots
 from fleetwarden.domain.incidents.model import Fault, Handler, Incident, IncidentKind, NextStep, Remedy
 from fleetwarden.domain.incidents.notifying import new_outages, unannounced
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import Breaker
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.sentences import listed, sentence
 
 __all__ = ["attributed_cause", "notification_text", "recovery_title", "summarized"]
@@ -49,12 +51,14 @@ def notification_text(incident: Incident, group: Group) -> str:
     return " ".join(sentence(part) for part in (incident.title, news, incident.progress, first_step) if part)
 
 
-def attributed_cause(fault: Fault) -> str:
-    """Return the cause of a fault as "service: cause".
+def attributed_cause(fault: Fault) -> Reason | None:
+    """Return the cause of a fault with its service's name.
 
-    A lost observation gets no such prefix, since its cause lies with the substrate and not with the service.
+    A lost observation gets no name, since its cause lies with the substrate and not with the service.
     """
-    return f"{fault.service}: {fault.cause}" if fault.cause and not fault.observer else fault.cause
+    if fault.cause is None or fault.observer:
+        return fault.cause
+    return Failing.CAUSE_ON_SERVICE.of(service=fault.service, cause=fault.cause, output=fault.cause.output)
 
 
 def recovery_title(incident: Incident) -> str:

@@ -28,6 +28,7 @@ class TargetBackoff:
     retry_failures: int = 0
     retry_at: Micros = 0
     newest_critical: int = 0
+    paused_until: Micros = 0  # at the target's own request, which binds critical messages too
 
     def accepted(self) -> None:
         self.first_failures = self.first_at = self.retry_failures = self.retry_at = 0
@@ -44,6 +45,8 @@ class TargetBackoff:
 
     def choose(self, waiting: Sequence[Delivery], now: Micros) -> Delivery | None:
         """The message to send now, of the target's open ones. A new critical message ends the current wait."""
+        if now < self.paused_until:
+            return None
         newest = max((delivery.seq for delivery in waiting if delivery.critical), default=0)
         if newest > self.newest_critical:
             self.newest_critical, self.first_at, self.retry_at = newest, 0, 0

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_right
 from collections.abc import Callable
 
-__all__ = ["fit"]
+__all__ = ["fit", "without_links"]
 
 _MARK = "…"
+_LAST_LINK = re.compile(r" https?://\S+$", re.MULTILINE)
 _STATE_MIN = 12  # characters that name the service, without which a next step is useless
 
 
@@ -30,6 +32,11 @@ def fit(text: str, limit: int, *, keep: str = "", size: Callable[[str], int] = l
     if state and size(f"{state[:_STATE_MIN]}{_MARK} {step}{keep}") <= limit:
         before, keep = state, step + keep
     return _longest(lambda length: f"{before[:length].rstrip()}{_MARK} {keep}", len(before), limit, size) or keep
+
+
+def without_links(text: str, keep: str) -> str:
+    """Drop the link that ends each line of a report, but for `keep`, to make room for more of its lines."""
+    return _LAST_LINK.sub(lambda link: link[0] if link[0].strip() == keep else "", text)
 
 
 def _longest(shortened: Callable[[int], str], length: int, limit: int, size: Callable[[str], int]) -> str:

@@ -14,12 +14,14 @@ from typing import Final
 import msgspec
 
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
+from fleetwarden.domain.lifecycles import Lifecycle
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 
 __all__ = [
     "ATTEMPTS_MAX",
     "CRITICAL",
+    "DELIVERY",
     "LINES_MAX",
     "OPEN_MESSAGES",
     "PER_WINDOW_MAX",
@@ -46,7 +48,7 @@ OPEN_MESSAGES: Final = ("waiting", "sending")  # states, as the store spells the
 
 
 class DeliveryState(StrEnum):
-    """waiting → sending → delivered | dead | withdrawn; sending → waiting after a failure."""
+    """States of one message to one target."""
 
     WAITING = "waiting"
     SENDING = "sending"
@@ -55,24 +57,36 @@ class DeliveryState(StrEnum):
     WITHDRAWN = "withdrawn"
 
 
+_S = DeliveryState
+DELIVERY: Lifecycle[DeliveryState] = Lifecycle(
+    "delivery",
+    {
+        _S.WAITING: frozenset({_S.SENDING}),
+        # Back to waiting after a failure. Sending → sending: another plane takes over an expired claim.
+        _S.SENDING: frozenset({_S.WAITING, _S.SENDING, _S.DELIVERED, _S.DEAD, _S.WITHDRAWN}),
+    },
+)
+
+
 class Line(Record, omit_defaults=True):
-    """A summary with its first occurrence and count. It is true only while the approval that it `awaits` is pending."""
+    """A summary with its first occurrence and count. It holds only while the approval or drift in `awaits` lasts."""
 
     at: Micros
     summary: str
     count: int = 1
     awaits: str = ""
-    reports: tuple[str, ...] = ()  # see `REPORTS`
 
 
 class Fields(Record, omit_defaults=True):
     """The structured part of a message. `kind` is a `NoticeKind`, and `link` is a path in the console.
 
-    The fields from `title` on are for quiet targets. A message that is made from records has a `title`, its `details`
-    and the label of its next `step`. Any other has the `condition` of its service, such as "web is up".
+    `code` is that of its first notice, and `host` that of its service.
+    The fields from `title` on are for quiet targets: `step` is the label of the link or command,
+    and `record` the id for the last line.
     """
 
     kind: str = ""
+    code: str = ""
     resolved: bool = False
     link: str = ""
     incident: str = ""
@@ -81,14 +95,18 @@ class Fields(Record, omit_defaults=True):
     cause: str = ""
     output: str = ""
     blocked_by: str = ""
+    host: str = ""
     title: str = ""
     details: tuple[str, ...] = ()
     step: str = ""
-    condition: str = ""
+    record: str = ""
 
 
 class RoutedNotice(Record):
-    """A notice routed to one target. `entry` is its journal sequence number."""
+    """A notice routed to one target. `entry` is its journal sequence number.
+
+    One that `has_waited` on a quiet target's agenda waits for no further notice.
+    """
 
     entry: int
     at: Micros
@@ -99,11 +117,11 @@ class RoutedNotice(Record):
     key: str = ""
     fields: Fields = Fields()
     awaits: str = ""
-    reports: tuple[str, ...] = ()
+    has_waited: bool = False
 
     @property
     def line(self) -> Line:
-        return Line(at=self.at, summary=self.summary, awaits=self.awaits, reports=self.reports)
+        return Line(at=self.at, summary=self.summary, awaits=self.awaits)
 
 
 class Delivery(Record):
@@ -214,11 +232,17 @@ def _place(kept: Sequence[Delivery], notice: RoutedNotice) -> int | None:
         if (
             _untried(delivery)
             and not delivery.key
-            and (delivery.kind, delivery.subject, delivery.fields) == (notice.kind, notice.subject, notice.fields)
+            and (delivery.kind, delivery.subject) == (notice.kind, notice.subject)
+            and _shared(delivery.fields) == _shared(notice.fields)
             and delivery.critical == critical
         ):
             return place
     return None
+
+
+def _shared(fields: Fields) -> Fields:
+    """Return the fields in which the notices of one message have to agree."""
+    return msgspec.structs.replace(fields, code="", record="")
 
 
 def _rest(kept: Sequence[Delivery], critical: bool) -> int | None:
@@ -230,7 +254,7 @@ def _rest(kept: Sequence[Delivery], critical: bool) -> int | None:
 
 def _due(kept: Sequence[Delivery], notice: RoutedNotice, now: Micros) -> Micros:
     """Return the send time. A critical notice is immediate, but a repeat waits for the end of the window."""
-    if notice.fields.title and not notice.awaits:  # it has waited on a quiet target's agenda
+    if notice.has_waited:
         return now
     if notice.severity != CRITICAL:
         return now + WINDOW

@@ -1,7 +1,4 @@
-"""The kinds of notification that routes select, and how a notice's detail names its kind and key.
-
-A notice with a `key` opens or updates an alert, and one that also has `closed` resolves it.
-"""
+"""The kinds of notification that routes select."""
 
 from __future__ import annotations
 
@@ -11,24 +8,7 @@ from typing import Final
 
 from fleetwarden.domain.identifiers import JsonValue
 
-__all__ = [
-    "ABOUT_HEALTH",
-    "AWAITS",
-    "INTERRUPTED",
-    "REPORTS",
-    "RETRY",
-    "UNCOVERED",
-    "NoticeKind",
-    "kind_of",
-    "pending_approval",
-]
-
-
-AWAITS = "awaits"  # in a notice's detail: the approval that it reports as pending
-REPORTS = "reports"  # in a notice's detail: the action, quarantine, drift or open breakers that it reports
-INTERRUPTED = "interrupted"  # among those: a watch that an outage has left without a verdict
-RETRY = "retry"  # among those: another attempt at an action whose repeated failure has been escalated
-UNCOVERED = "uncovered"  # in a notice's detail: no incident pages for it, since its service is gone or looks healthy
+__all__ = ["ABOUT_HEALTH", "NoticeKind", "kind_of"]
 
 
 class NoticeKind(StrEnum):
@@ -61,18 +41,6 @@ class NoticeKind(StrEnum):
     WORK = "work"
     OTHER = "other"
 
-    def detail(self) -> dict[str, JsonValue]:
-        """The detail that gives a notice this kind."""
-        return {"notification": self.value}
-
-    def opens(self, name: str) -> dict[str, JsonValue]:
-        """The detail of a notice that `resolves(name)` will end."""
-        return {**self.detail(), "key": f"{self.value}:{name}"}
-
-    def resolves(self, name: str) -> dict[str, JsonValue]:
-        """The detail of the notice that ends `opens(name)`."""
-        return {**self.opens(name), "closed": True}
-
 
 ABOUT_HEALTH: Final = frozenset(  # an incident of the same service pages in their place
     {
@@ -88,12 +56,6 @@ ABOUT_HEALTH: Final = frozenset(  # an incident of the same service pages in the
     }
 )
 _BY_NAME: Final = {kind.value: kind for kind in NoticeKind}
-
-
-def pending_approval(approval: str) -> dict[str, JsonValue]:
-    """The detail of a notice that asks for this approval."""
-    command, link = f"fleetwarden approvals grant {approval}", f"/approvals?id={approval}"
-    return {**NoticeKind.APPROVAL.detail(), "approval": approval, AWAITS: approval, "link": link, "command": command}
 
 
 def kind_of(actor: str, detail: Mapping[str, JsonValue]) -> NoticeKind:

@@ -21,7 +21,7 @@ __all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "is
 SEVERITIES = ("critical", "error", "warning", "info")
 KINDS = tuple(kind.value for kind in NoticeKind)
 TARGETS_MAX, ROUTES_MAX = 64, 256
-_SWITCHES = {"output": True, "repeats": True, "quiet": False}  # of a target, with their defaults
+_SWITCHES = ("output", "quiet", "repeats")  # of a target; the files of earlier releases have `repeats`
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]{1,31}://\S+")
 
@@ -30,8 +30,8 @@ class Target(Record):
     """A destination, with exactly one of `url`, `url_file` (relative to the configuration folder) and `plugin`.
 
     `secret` or `secret_file` signs a webhook's requests. Without `output`, no message quotes what a service printed.
-    Without `repeats`, it gets no message that only repeats one of an incident. A `quiet` target gets one message for
-    each story, and its report daily at `report_at` (HH:MM) if that is set.
+    A `quiet` target gets one message for each story, and its report daily at `report_at` (HH:MM) if that is set. If
+    `quiet` is None, the destination decides.
     """
 
     name: str
@@ -41,8 +41,8 @@ class Target(Record):
     secret: str = ""
     secret_file: str = ""
     output: bool = True
-    repeats: bool = True
-    quiet: bool = False
+    quiet: bool | None = None
+    has_repeats: bool = False  # the key `repeats`, which is only warned of
     report_at: str = ""
     line: int = 0
 
@@ -133,10 +133,10 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
     for field in _SWITCHES:
         if field in keys and not isinstance(keys[field].value, bool):
             found.problem(keys[field], f"{location}.{field}: {described(keys[field])}, expected true or false")
-    output, repeats, quiet = (
-        keys[field].value is True if field in keys else default for field, default in _SWITCHES.items()
-    )
-    report_at = _report_at(found, location, keys["report_at"], quiet=quiet) if "report_at" in keys else ""
+    output = "output" not in keys or keys["output"].value is True
+    quiet = keys["quiet"].value is True if "quiet" in keys else True if "report_at" in keys else None
+    has_repeats = "repeats" in keys
+    report_at = _report_at(found, location, keys["report_at"], quiet=bool(quiet)) if "report_at" in keys else ""
     signing: dict[str, str] = {
         field: text(found, f"{location}.{field}", keys[field], show=False) or ""
         for field in ("secret", "secret_file")
@@ -164,7 +164,7 @@ def _target(found: Findings, key: Node, value: Node) -> Target | None:
         found.problem(key, f"{location}: a secret only signs http(s):// webhooks: remove it")
         return None
     texts = {field: written, "report_at": report_at, **signing}
-    return Target(name=str(key.value), line=key.line, output=output, repeats=repeats, quiet=quiet, **texts)
+    return Target(name=str(key.value), line=key.line, output=output, quiet=quiet, has_repeats=has_repeats, **texts)
 
 
 def _report_at(found: Findings, location: str, node: Node, *, quiet: bool) -> str:
@@ -173,7 +173,7 @@ def _report_at(found: Findings, location: str, node: Node, *, quiet: bool) -> st
     if written is None:
         found.problem(node, f'{location}.report_at: {described(node)}, expected a time of day such as "08:00"')
     elif not quiet:
-        found.problem(node, f"{location}.report_at: only a quiet target gets a report: add quiet: true")
+        found.problem(node, f"{location}.report_at: only a quiet target gets a report: remove quiet: false")
     return written or ""
 
 

@@ -17,12 +17,13 @@ from itertools import takewhile
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.events.classification import source_of
 from fleetwarden.domain.events.correlation import outages_among
-from fleetwarden.domain.events.model import EventClass, Phase, Severity, StoredEvent
+from fleetwarden.domain.events.model import UNHEARD, EventClass, Phase, Severity, StoredEvent
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
 
 __all__ = [
+    "AWAITS_APPROVAL",
     "BUILT_IN",
     "ESCALATE_KINDS",
     "FAILURES_MAX",
@@ -39,6 +40,7 @@ __all__ = [
     "PlaybookStep",
     "StepKind",
     "When",
+    "awaited_approval",
     "built_in",
     "describe_failure",
     "done_by",
@@ -60,8 +62,9 @@ REMEDIATED = (Severity.CRITICAL, Severity.ERROR)  # a warning ends with the defa
 ESCALATE_KINDS = (Kind.RESTART, Kind.INVESTIGATE)
 BUILT_IN = ("service_down", "service_flapping", "resource_pressure", "tell")
 READY = "service_is_ready"  # the outcome of a decide step that may not restart a ready service
+AWAITS_APPROVAL = "awaits_approval"  # the outcome of a decide step whose remedy needs approval
 STILL_FIRING = "still_firing"  # the kind of the log entry for an alert that has outlasted its playbook
-_REPORTED = frozenset({"running", "failed", "escalated", "notified", "too_old", "resolved", "repeat"})
+_REPORTED = frozenset({"running", "failed", "escalated", "notified", "too_old", "resolved", "repeat", UNHEARD})
 _HEALED = frozenset({"succeeded", "recovered", "resolved"})
 
 Entry = Mapping[str, JsonValue]  # one line of an event's remediation log
@@ -115,7 +118,12 @@ class End(Record):
     reason: str = ""
 
 
-_FAILURES = {"not_helped": "the remedy has not helped", "not_possible": "the remedy is not possible"}
+_FAILURES = {
+    "not_helped": "the remedy has not helped",
+    "not_possible": "the remedy is not possible",
+    "undone": "the remedy was undone",
+    "unconfirmed": "nothing shows whether the remedy has helped",
+}
 RESOLVED_FIRST = End(status="resolved", reason="the alert resolved before any action")
 
 Playbook = Callable[[StoredEvent, ObservedService | None, Sequence[Entry]], PlaybookStep | End]
@@ -274,6 +282,11 @@ def _is_due(step: PlaybookStep, failed: bool) -> bool:
 def rests_on_alert(log: Sequence[Entry]) -> bool:
     """Whether only the alert shows the problem: a step has asked for a remedy, or has found the service ready."""
     return any(entry.get("remedy") or entry.get("outcome") == READY for entry in log)
+
+
+def awaited_approval(log: Sequence[Entry]) -> str:
+    """Return the id of the approval that the last step has requested for a remedy, or ""."""
+    return str(log[-1]["approval"]) if log and log[-1].get("outcome") == AWAITS_APPROVAL else ""
 
 
 def has_helped(log: Sequence[Entry]) -> bool:

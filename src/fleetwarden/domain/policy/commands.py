@@ -187,7 +187,6 @@ def _ruling(policy: Policy, verdict: Verdict, rule: Rule | None, reason: str) ->
 
 def _denied(action: Ruling, reason: str) -> Ruling:
     """The denial of a command because of the ruling on an action."""
-    reason = reason.removesuffix(": approve or reject it")
     return replace(action, verdict=Verdict.DENY, reason=reason, queued_by=(), approvers=None)
 
 

@@ -113,12 +113,11 @@ def strictest(own: Ruling, implied: Ruling, effect: Effect) -> Ruling:
     if own.verdict is implied.verdict:
         checks = tuple(sorted({*own.queued_by, *implied.queued_by}))
         if own.approvers == implied.approvers:
-            return msgspec.structs.replace(own, queued_by=checks, reason=f"{effect.description}; {own.reason}")
+            return msgspec.structs.replace(own.explained(f"{effect.description}; "), queued_by=checks)
         both = each_of(ruling.approvers or Approvers() for ruling in (own, implied)) or Approvers()
         numbers = {**implied.numbers, "approvers": plain(both)}
         implied = msgspec.structs.replace(implied, queued_by=checks, approvers=both, numbers=numbers)
     return msgspec.structs.replace(
-        implied,
-        reason=f"{effect.description}, so the rules of {effect.request.kind} apply: {implied.reason}",
+        implied.explained(f"{effect.description}, so the rules of {effect.request.kind} apply: "),
         numbers={**implied.numbers, IMPLIED_KIND: str(effect.request.kind)},
     )

@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.actions import OBSERVING_KINDS, ActionRequest, Tier, Verdict
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, moment, rfc3339
@@ -45,9 +47,11 @@ from fleetwarden.domain.specs.windows import MaintenanceWindow
 from fleetwarden.domain.wall_time import to_wall
 
 __all__ = [
+    "BUILT_IN",
     "DEFAULTS",
     "PENDING",
     "SHIPPED",
+    "UNCONFIRMED",
     "Options",
     "Policy",
     "Rule",
@@ -64,6 +68,7 @@ AUTO, AUTO_NOTIFY, APPROVAL_REQUIRED, FORBIDDEN = Tier
 ALLOW, ALLOW_NOTIFY, QUEUE_APPROVAL, DENY = Verdict
 BUILT_IN = "built in"
 PENDING = "pending"  # the code of a denial because of pending approvals
+UNCONFIRMED = "an unconfirmed change requires approval"  # rule name recorded for a risk
 DEFAULTS = "defaults"  # rule name recorded when no rule matched
 
 
@@ -115,6 +120,11 @@ class Ruling(Record, gc=False):
         """Whether this is a denial that waiting does not end."""
         return self.verdict is DENY and self.code in ("structure", "tier")
 
+    def explained(self, before: str = "", after: str = "") -> Ruling:
+        """Return the ruling with these words around its reason, and around that of its block."""
+        block = self.block and replace(self.block, reason=f"{before}{self.block.reason}{after}")
+        return replace(self, reason=f"{before}{self.reason}{after}", block=block)
+
 
 def decide(
     policy: Policy,
@@ -139,7 +149,8 @@ def decide(
         return _decide(walk, waives)
     except Exception as error:  # noqa: BLE001 - fail closed: any error becomes a denial
         message = f"{type(error).__name__}: {error}"
-        return refuse(policy, "error", f"denied, because policy evaluation failed: {message}; see the log, then retry")
+        denial = refuse(policy, "error", f"policy evaluation failed: {message}")
+        return replace(denial, reason=f"denied, because {denial.reason}; see the log, then retry")
 
 
 def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal error") -> Ruling:
@@ -213,6 +224,14 @@ class _Answer(NamedTuple):
     where: str
     cause: Cause | None = None
     until: Micros | None = None
+    retry: str = ""  # when a denied request may be repeated
+
+    @property
+    def sentence(self) -> str:
+        """The reason of the ruling, which also gives the verdict of a denial."""
+        if not self.denies or self.cause is Cause.FORBIDDEN:
+            return self.reason
+        return f"denied, {self.reason}; retry {self.retry}" if self.retry else f"denied, {self.reason}"
 
 
 class _Walk:
@@ -262,9 +281,7 @@ class _Walk:
     def check_structure(self) -> _Answer | None:
         problem = validation.check(self.request)
         if problem is not None:
-            return _Answer(
-                True, f"denied, the request is malformed: {problem}", "structural check", BUILT_IN, Cause.MALFORMED
-            )
+            return _Answer(True, f"the request is malformed: {problem}", "structural check", BUILT_IN, Cause.MALFORMED)
         self.observing = self.request.kind in OBSERVING_KINDS
         return None
 
@@ -275,9 +292,7 @@ class _Walk:
         if not frozen or self.observing:
             return None
         self.numbers["freeze"] = frozen
-        return _Answer(
-            True, f"denied, {'; '.join(frozen)}; retry once that is lifted", "freeze", "freeze", Cause.FREEZE
-        )
+        return _Answer(True, "; ".join(frozen), "freeze", "freeze", Cause.FREEZE, retry="once that is lifted")
 
     def check_tier(self) -> _Answer | None:
         """Find the applicable rules and take the strictest tier."""
@@ -289,7 +304,7 @@ class _Walk:
             return _Answer(True, reason, rule_text, where, Cause.FORBIDDEN)
         if self.tier is APPROVAL_REQUIRED:
             by = f"no rule matches, and by the {where}" if rule_text == DEFAULTS else f"by {where}"
-            return _Answer(False, f"{by} it requires approval: approve or reject it", rule_text, where, Cause.APPROVAL)
+            return _Answer(False, f"{by} it requires approval", rule_text, where, Cause.APPROVAL)
         if validation.is_irreversible(self.request) or self.situation.irreversible:
             self.tier = APPROVAL_REQUIRED
             marked = f" ({self.situation.irreversible})" if self.situation.irreversible else ""
@@ -302,7 +317,7 @@ class _Walk:
         if self.situation.unconfirmed:
             self.tier = APPROVAL_REQUIRED
             reason = f"it always requires approval: {self.situation.unconfirmed}"
-            return _Answer(False, reason, "an unconfirmed change requires approval", BUILT_IN, Cause.APPROVAL)
+            return _Answer(False, reason, UNCONFIRMED, BUILT_IN, Cause.APPROVAL)
         return None
 
     def _describe_request(self) -> str:
@@ -355,7 +370,7 @@ class _Walk:
         if not self.situation.unverified:
             return None
         decider = self.decider
-        return _Answer(True, f"denied, {self.situation.unverified}", decider.words, decider.where, Cause.UNVERIFIED)
+        return _Answer(True, self.situation.unverified, decider.words, decider.where, Cause.UNVERIFIED)
 
     def check_rate(self) -> _Answer | None:
         use: RateUse | None = None
@@ -371,14 +386,14 @@ class _Walk:
             return None
         limit = use.limit
         if limit.max == 0:
-            reason = f"denied, no {self._describe_request()} is allowed at any time (max 0, {bound.rate_where})"
+            reason = f"no {self._describe_request()} is allowed at any time (max 0, {bound.rate_where})"
             return _Answer(True, reason, bound.words, bound.where, Cause.RATE_ZERO)
         if self.request.break_glass:
             self.numbers["rate"]["break_glass"] = True
             return None
         whose = f" for {self.account}" if bound.per_caller else ""
         reason = (
-            f"denied, {self.request.kind} {self.request.target} was allowed {use.used} times{whose} in the last "
+            f"{self.request.kind} {self.request.target} was allowed {use.used} times{whose} in the last "
             f"{limit.window_s} s, the limit is {limit.max} ({bound.rate_where}); the next slot opens "
             f"{_at(use.next_slot_at)}"
         )
@@ -399,7 +414,7 @@ class _Walk:
     def check_storm(self) -> _Answer | None:
         if not self.situation.storm or self.observing:
             return None
-        return _Answer(True, f"denied, {self.situation.storm}", "storm breaker", BUILT_IN, Cause.BREAKER)
+        return _Answer(True, self.situation.storm, "storm breaker", BUILT_IN, Cause.BREAKER)
 
     def check_min_healthy(self) -> _Answer | None:
         if not self.situation.min_healthy or self.observing:
@@ -472,11 +487,10 @@ class _Walk:
         self.numbers[PENDING] = {"used": pending, "max": rule.max_pending, "source": rule.where}
         if pending < rule.max_pending or self.request.break_glass:
             return None
-        reason = (
-            f"denied, it requires approval and {self.account} has {pending} pending, the limit is {rule.max_pending} "
-            f"({rule.where}); retry once one of them is approved or rejected"
-        )
-        return _Answer(True, reason, rule.words, rule.where, Cause.PENDING_LIMIT)
+        limit = f"the limit is {rule.max_pending} ({rule.where})"
+        reason = f"it requires approval and {self.account} has {pending} pending, {limit}"
+        retry = "once one of them is approved or rejected"
+        return _Answer(True, reason, rule.words, rule.where, Cause.PENDING_LIMIT, retry=retry)
 
     def allowed(self, waived: Sequence[str]) -> _Answer:
         """Build the result when every check passed or was waived."""
@@ -550,7 +564,7 @@ def _ruling(
         else Block(cause=cause, reason=answer.reason, service=request.target, kind=request.kind, until=answer.until),
         verdict=verdict,
         code=code,
-        reason=answer.reason,
+        reason=answer.sentence,
         rule=answer.rule,
         rule_source=answer.where,
         policy_digest=walk.policy.digest,

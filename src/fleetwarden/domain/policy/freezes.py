@@ -9,6 +9,7 @@ import shlex
 
 from fleetwarden.domain.actions import KNOWN_KINDS
 from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.next_steps import Verb, command_of
 
 __all__ = ["SCOPES", "built_in_kind", "covers", "covers_service", "describe_freeze", "lift_command", "same_scope"]
 
@@ -54,5 +55,5 @@ def describe_freeze(scope: str, value: str) -> str:
 def lift_command(seq: int, owner: str, scope: str, value: str) -> str:
     """The command that lifts a freeze. The CLI's default token is `admin`, and needs no id for its own freezes."""
     if owner != "admin":
-        return f"fleetwarden freeze off {show_id('F', seq)}"
-    return "fleetwarden freeze off" + (f" --{scope} {shlex.quote(value)}" if value else "")
+        return command_of(Verb.LIFT_ONE_FREEZE, ref=show_id("F", seq))
+    return command_of(Verb.LIFT_ONE_FREEZE, ref=f"--{scope} {shlex.quote(value)}" if value else "")

@@ -12,12 +12,13 @@ import re
 from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 
-from fleetwarden.domain.actions import KNOWN_KINDS, ActionRequest, Kind, Source
+from fleetwarden.domain.actions import FOR_S, KNOWN_KINDS, ActionRequest, Kind, Source
 from fleetwarden.domain.identifiers import JsonValue, canonical_json
 
 __all__ = [
     "MAX_PARAMS_BYTES",
     "MAX_REPLICAS",
+    "OVERRIDE_MAX_S",
     "OWN_KIND",
     "PLAIN_TARGET",
     "check",
@@ -30,6 +31,7 @@ __all__ = [
 MAX_PARAMS_BYTES = 8192  # of the canonical JSON of all params
 MAX_REPLICAS = 100_000
 MAX_REPLICA_INDEX = MAX_REPLICAS - 1
+OVERRIDE_MAX_S = 366 * 86_400
 MAX_TEXT = 512  # characters of one text parameter
 MAX_TARGET = 256  # characters
 OWN_KIND = re.compile(r"[A-Za-z][A-Za-z0-9_.:/-]{0,63}")  # custom kind names
@@ -187,6 +189,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
     Kind.RESTART: {"replica": _replica, "definition": _text},
     Kind.SCALE: {
         "replicas": _COUNT,
+        FOR_S: _whole(1, OVERRIDE_MAX_S),
         "from_replicas": _COUNT,
         "direction": _direction,
         "signal": _text,

@@ -21,7 +21,6 @@ __all__ = [
     "SPAN",
     "Streak",
     "backoff_s",
-    "escalation",
     "held_reason",
     "next_try_at",
     "rationed_until",
@@ -87,14 +86,4 @@ def held_reason(streak: Streak, interval_s: float, rationed: Micros = 0) -> str:
     return (
         f"its {streak.kind.removesuffix('_service')} failed {times}: backing off until {until}; sooner if its "
         f"declaration changes or an action on {streak.target} succeeds"
-    )
-
-
-def escalation(streak: Streak, detail: str, *, autoscaled: bool = False) -> str:
-    """Return the notice text for a streak that reached the threshold."""
-    suffix = f". The last failure: {detail}" if detail else ""
-    pace = "while it is needed," if autoscaled else f"with backoff, at most {PAUSE_MAX_S / 60:.0f} minutes apart"
-    return (
-        f"{streak.target}: its {streak.kind.removesuffix('_service')} failed {streak.count} times in a row, and is"
-        f" retried {pace} if its rate limit allows{suffix}"
     )

@@ -9,6 +9,7 @@ import msgspec
 from fleetwarden.domain.contract.authority import Catalogue, registrations_for
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
+from fleetwarden.domain.next_steps import Verb, command_of
 
 __all__ = ["check_handover", "with_modes"]
 
@@ -20,9 +21,10 @@ def check_handover(service: Service, observed: ObservedService, mode: str) -> No
         return Refused(f"cannot hand {service.name} over to {mode}: {reason}", code=code, hint=hint)
 
     if observed.scalers is None:
-        raise refused(observed.detail or "its autoscalers cannot be listed", "unobserved", "run fleetwarden doctor")
+        reason = observed.detail or "its autoscalers cannot be listed"
+        raise refused(reason, "unobserved", f"run {command_of(Verb.DOCTOR)}")
     if service.scaling_error is not None:
-        raise refused("its scaling block is invalid", "invalid_scaling", "run fleetwarden validate")
+        raise refused("its scaling block is invalid", "invalid_scaling", f"run {command_of(Verb.VALIDATE)}")
     for other, scaler in observed.scalers.items():
         if other != mode:
             reason = f"{scaler} still scales it, and a workload has one replica writer"

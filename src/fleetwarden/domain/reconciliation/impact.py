@@ -10,16 +10,17 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Revision
+from fleetwarden.domain.actions import ACTUATED_KINDS, IMPACT, ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import show_replica
-from fleetwarden.domain.rollouts.restoring import rollback_effect
-from fleetwarden.domain.rollouts.revisions import DEFINITION, applies_edits
-from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, SNAPSHOT
+from fleetwarden.domain.releases.gitops import undone_by_sync
+from fleetwarden.domain.releases.restoring import rollback_effect
+from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
+from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, ROLLOUTS, SNAPSHOT
 
-__all__ = ["FACT", "summary_of", "target_of", "with_impact", "with_note"]
+__all__ = ["FACT", "summary_of", "target_of", "with_impact", "with_lasting_effect", "with_note"]
 
-FACT = "impact"
+FACT = IMPACT
 NAMED_MAX, LISTED_MAX = 5, 20
 _VERBS: Mapping[str, str] = {Kind.RESTART: "restarts", Kind.STOP: "stops"}
 
@@ -28,6 +29,11 @@ def summary_of(request: ActionRequest) -> str:
     """The impact as a sentence, or "" for a request that has none, such as an external action."""
     found = request.evidence.facts.get(FACT)
     return str(found.get("summary", "")) if isinstance(found, Mapping) else ""
+
+
+def with_lasting_effect(request: ActionRequest, effect: str) -> ActionRequest:
+    """Add `lasts` to the impact, unless `effect` is empty. Every message about the request's approval states it."""
+    return request.with_fact(FACT, {**request.evidence.facts[FACT], "lasts": effect}) if effect else request
 
 
 def with_impact(request: ActionRequest, service: Service, observed: ObservedService) -> ActionRequest:
@@ -80,6 +86,8 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
     if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
         fact["data"] = data
+    if kind in ROLLOUTS and observed.synced_by:
+        fact["lasts"] = undone_by_sync(observed.synced_by)
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
 

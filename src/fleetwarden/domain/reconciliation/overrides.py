@@ -17,9 +17,12 @@ import msgspec
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import DesiredState, Drift, ObservedService, Presence, Service, ServiceStatus, Wish
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
+from fleetwarden.domain.lifecycles import Lifecycle
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
 
 __all__ = [
+    "DRIFT",
     "PLAYBOOK_AUTHOR",
     "Baseline",
     "Change",
@@ -89,6 +92,16 @@ class ForeignState(StrEnum):
     LAPSED = "lapsed"  # the hold on a count expired
     REPLACED = "replaced"  # an override of the same field, or a newer change, came after it
     AGREED = "agreed"  # it matched the desired state
+
+
+_S = ForeignState
+DRIFT: Lifecycle[ForeignState] = Lifecycle(
+    "drift",
+    {
+        _S.HELD: frozenset({_S.ADOPTED, _S.REASSERTED, _S.LAPSED, _S.REPLACED}),
+        _S.ADOPTED: frozenset({_S.REASSERTED, _S.REPLACED}),
+    },
+)
 
 
 class ForeignChange(Record):
@@ -213,7 +226,7 @@ def _paused(name: str, held: Sequence[ForeignChange], *, autoscaled: bool) -> st
 
 
 def _commands(name: str) -> str:
-    return f"keep it: fleetwarden adopt {name}; revert it: fleetwarden reassert {name}"
+    return f"keep it: {command_of(Verb.ADOPT, name)}; revert it: {command_of(Verb.REASSERT, name)}"
 
 
 def asked_for(service: Service, change: Change) -> bool:

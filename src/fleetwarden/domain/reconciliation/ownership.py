@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Mode, Service
+from fleetwarden.domain.next_steps import Verb, command_of
 
 __all__ = ["not_ours", "writer_conflict"]
 
@@ -27,12 +28,11 @@ def writer_conflict(service: Service, scalers: Mapping[str, str] | None) -> str:
     """Describe a second replica writer, or a missing one, with the remedy; "" if the observed autoscalers fit."""
     if scalers is None or service.mode is Mode.OBSERVE:
         return ""
-    command = f"fleetwarden handover {service.name} --to"
     for mode, scaler in scalers.items():
         if mode != service.controller_mode:
-            return f"{scaler} also scales it, and a workload has one replica writer: delete it, or run {command} {mode}"
+            command = command_of(Verb.HAND_OVER_TO, service.name, ref=mode)
+            return f"{scaler} also scales it, and a workload has one replica writer: delete it, or run {command}"
     if service.controller_mode not in ("native", *scalers):
-        return (
-            f"its mode is {service.controller_mode}, but no autoscaler targets it: create one, or run {command} native"
-        )
+        command = command_of(Verb.HAND_OVER, service.name)
+        return f"its mode is {service.controller_mode}, but no autoscaler targets it: create one, or run {command}"
     return ""

@@ -14,6 +14,7 @@ import msgspec
 
 from fleetwarden.domain.actions import (
     APPLICATION,
+    BY_APPROVER,
     REMEDY,
     ActionRequest,
     Evidence,
@@ -41,9 +42,10 @@ from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.domain.reconciliation import impact
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts import releases, revisions, versions
-from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.revisions import AS_BEFORE, DEFINITION
+from fleetwarden.domain.releases import revisions, versions
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.history import AHEAD, APPROVAL, REPLACES
+from fleetwarden.domain.releases.revisions import AS_BEFORE, DEFINITION
 
 __all__ = [
     "OTHERS_MAX",
@@ -54,6 +56,7 @@ __all__ = [
     "facts",
     "identity",
     "in_service",
+    "is_released_since",
     "other_repairs",
     "same_identity",
     "start_count",
@@ -69,10 +72,11 @@ _KEPT = (
     versions.NAMED_IMAGE,
     "scaling",
     impact.FACT,
-    releases.APPROVAL,
-    releases.AHEAD,
-    releases.REPLACES,
+    APPROVAL,
+    AHEAD,
+    REPLACES,
     APPLICATION,
+    BY_APPROVER,
     REMEDY,
 )  # by every observation
 DETAIL_MAX = 300  # limit on observer detail in evidence
@@ -403,6 +407,20 @@ def same_identity(request: ActionRequest, service: Service, observed: ObservedSe
     )
 
 
+def is_released_since(request: ActionRequest, observed: ObservedService | None) -> bool:
+    """Whether the request is bound to a template of the replicas that a release has replaced."""
+    bound_to = request.identity.get("template")
+    return bool(bound_to) and observed is not None and observed.template not in ("", bound_to)
+
+
+def _changed_identity(request: ActionRequest, service: Service, observed: ObservedService | None) -> str:
+    """Say why the service is no longer the one that the request is bound to."""
+    if is_released_since(request, observed):
+        return f"another revision of {service.name} has been released since the request"
+    recreated = "was recreated or " if observed is not None and observed.uid else ""
+    return f"{service.name} {recreated}has a changed declaration"
+
+
 def still_needed(request: ActionRequest, service: Service, observed: ObservedService | None) -> str | None:
     """Return why an earlier request is now obsolete, or None if it is still needed.
 
@@ -410,8 +428,7 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     the fleet's state, since a manual request is not a repair.
     """
     if not same_identity(request, service, observed):
-        recreated = "was recreated or " if observed is not None and observed.uid else ""
-        return f"{service.name} {recreated}has a changed declaration"
+        return _changed_identity(request, service, observed)
     if service.mode is Mode.OBSERVE:
         return f"the mode of {service.name} is now observe, so no action is taken"
     if service.mode is Mode.DRY_RUN and not request.dry_run:
@@ -487,7 +504,7 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
 def _update_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     if service.follow is None or service.follow.notify_only or service.follow.held:
         return f"{service.name} no longer takes updates from its registry"
-    if observed.version != request.evidence.facts.get(releases.REPLACES):
+    if observed.version != request.evidence.facts.get(REPLACES):
         return f"{service.name} runs another version now"
     leads = (application := application_of(request)) is None or application.names[0] == service.name
     if leads and set(observed.unrun_jobs).difference(request.evidence.facts.get(versions.JOB_IMAGES, ())):
@@ -546,6 +563,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
                 "identity": i.identity,
                 "version": i.version,
                 "detail": i.detail[:DETAIL_MAX],
+                **({"output": i.output} if i.output else {}),
                 **({"definition": i.definition} if i.definition else {}),
                 **({EXCEEDED: i.allowance_s} if i.allowance_s and not i.protected else {}),
             }

@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.fleet import INJECTED, Capabilities, InstanceStatus, ObservedInstance, ObservedService, Presence
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.releases.versions import ROLLOUTS
 
 __all__ = ["Judgement", "after_horizon", "judge", "may_still_land"]
 

@@ -37,7 +37,7 @@ __all__ = [
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
-SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum")
+SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum", "write_tag")
 NOTES = "notes"  # the link to the release notes
 APPROVE = "approve"  # each update requires approval
 _PLAIN = (APPROVE, NOTES)  # labels that are no blocks of fleet.yml
@@ -104,6 +104,8 @@ def settings_from(
             problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
         elif "http" in health and not _OWN_ADDRESS.fullmatch(str(health["http"])):
             problems["health"] = "a label can name no other host: write a URL such as http://{address}:8080/health"
+    if values.get("write_tag", False) is not False:
+        problems["write_tag"] = "a label can only switch it off: write false, or set it in fleet.yml"
     if isinstance(watch := values.get("watch"), dict) and "http" in watch:
         problems["watch"] = "a label cannot set watch.http; set it in fleet.yml, for the service or its selector"
     if isinstance(rollout := values.get("rollout"), dict) and (problem := _beyond_labels(rollout, hooks=hooks)):

@@ -1,1 +1,1 @@
-"""Versions, health watches and the choice of a rollback target."""
+"""Rollouts: the steps that replace the replicas of one service, with its backup, snapshot and jobs."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from enum import StrEnum, auto
 
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.versions import BACKUP_FAILED, BACKUP_LATER
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, BACKUP_LATER
 
 __all__ = ["EXECS", "WITHOUT_BACKUP", "Backup", "BackupState", "next_of_backup"]
 
@@ -35,7 +36,8 @@ class Backup(Record):
     state: BackupState
     timeout_s: float
     exit_code: int | None = None  # None if the command could not be started
-    detail: str = ""  # its last output, or why it could not be started
+    error: str = ""  # why it could not be started, or why its output is unknown
+    output: str = ""
 
 
 def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt | Wait | None:
@@ -46,24 +48,22 @@ def next_of_backup(rollout: Rollout, backup: Backup, now: Micros) -> Step | Halt
     elapsed = now - rollout.begun_at.get(Verb.BACK_UP, now)
     timeout = int(backup.timeout_s * SECOND)
     if backup.state is BackupState.RUNNING:
-        late = f"its backup has not ended after {backup.timeout_s:g} s, and may still be running"
+        late = Halted.BACKUP_OVERDUE.of(limit_s=f"{backup.timeout_s:g}")
         return Halt(code=BACKUP_FAILED, reason=late) if elapsed >= timeout else wait_for(WaitReason.BACKUP)
     if backup.state is BackupState.LOST:
-        return Halt(code=BACKUP_LATER, reason="the plane stopped during its backup, whose result is unknown")
+        return Halt(code=BACKUP_LATER, reason=Halted.BACKUP_INTERRUPTED.of())
     if backup.state is BackupState.ENDED and backup.exit_code != 0:
         return _halt_for_failure(backup)
     if backup.state is BackupState.ENDED and elapsed < timeout + FRESH_FOR:
         return None
     needs_new_run = backup.state is not BackupState.CREATED
     if needs_new_run and len(rollout.evidence.get(EXECS, ())) >= RUNS_MAX:
-        return Halt(code=BACKUP_FAILED, reason=f"the result of its backup was lost or out of date {RUNS_MAX} times")
+        return Halt(code=BACKUP_FAILED, reason=Halted.BACKUP_RESULTS_LOST.of(count=RUNS_MAX))
     return Step(verb=Verb.BACK_UP)
 
 
 def _halt_for_failure(backup: Backup) -> Halt:
     """Return the halt for a backup command that has failed, or whose exit code requests a later attempt."""
-    how = "could not run" if backup.exit_code is None else f"exited with code {backup.exit_code}"
-    reason = f"its backup {how}, so nothing was replaced"
-    if backup.detail:
-        reason += f"; {backup.detail}"
+    how = Halted.BACKUP_NOT_RUN if backup.exit_code is None else Halted.BACKUP_EXITED
+    reason = how.of(exit_code=backup.exit_code, error=backup.error, output=backup.output)
     return Halt(code=BACKUP_LATER if backup.exit_code == LATER_EXIT_CODE else BACKUP_FAILED, reason=reason)

@@ -75,7 +75,10 @@ def in_rollout(observed: ObservedService, running: OutboxRecord) -> ObservedServ
         status = replica.status if replica.status is InstanceStatus.UP else InstanceStatus.STARTING
         keeps_detail = replica.protected and replica.detail  # a replica in its start allowance keeps its own text
         detail = replica.detail if keeps_detail else "being replaced"
-        return replace(replica, status=status, detail=detail, restart_due="", incurable=False, inactive=None)
+        output = replica.output if keeps_detail else ""
+        return replace(
+            replica, status=status, detail=detail, output=output, restart_due="", incurable=False, inactive=None
+        )
 
     return replace(
         observed,

@@ -7,7 +7,7 @@ The state decides what a halt does with the replicas that are stopped for a snap
     IN_USE                        replace them too, since the old revision no longer fits the data
 
 A rollback starts at IN_USE, where a halt starts its replicas again. From its restore on, it replaces them in any case.
-The members of an application share their data, so each stopped member follows the others' state.
+The members of an application share their data, so each stopped member follows the application's state.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
@@ -31,24 +32,21 @@ _WITHOUT_WRITES = (DataState.UNCHANGED, DataState.COPIED, DataState.CHANGED)
 
 
 def as_viewed(rollout: Rollout, view: View, situation: Situation) -> Rollout:
-    """Apply what has happened to the data since the last turn: writes by replicas, and the other members' progress."""
+    """Apply what has happened to the data since the last turn: writes by replicas, and its application's progress."""
     if view.data is not None and view.data.uncovered and rollout.stopped_at:
         rollout = replace(rollout, uncovered=True)
-    if view.data is None or not rollout.stopped:
+    if view.data is None or not rollout.stopped or not rollout.release:
         return rollout
-    if not rollout.release:
-        return _following_restore(rollout, situation.others.data)
     rollout = _after_start_by_hand(rollout, view.data)
     rollout = _after_unproven_run(rollout, view, situation.now)
-    return after_progress(_at_least(rollout, situation.others.data))
+    return after_progress(_at_least(rollout, situation.application.data))
 
 
 def after_progress(rollout: Rollout) -> Rollout:
     """Advance the data state by what the rollout itself has done: its snapshot, its jobs and its replacements."""
     if not rollout.release:
         # A rollback restores before it replaces. If it replaces without a restore, another member has done the restore.
-        has_no_own_restore = rollout.data in (DataState.IN_USE, DataState.AWAITING_RESTORE)
-        restored_by_other = bool(rollout.stopped) and rollout.replacing and has_no_own_restore
+        restored_by_other = bool(rollout.stopped) and rollout.replacing and rollout.data is DataState.IN_USE
         return with_data(rollout, DataState.RESTORED) if restored_by_other else rollout
     # Resumed data is not restored, so whatever a new copy writes to it stays.
     replaces_on_resumed_data = rollout.data is DataState.RESUMED and rollout.has_new_copy
@@ -79,16 +77,6 @@ def _at_least(rollout: Rollout, state: DataState) -> Rollout:
     return rollout
 
 
-def _following_restore(rollout: Rollout, others: DataState) -> Rollout:
-    """Keep a rollback in AWAITING_RESTORE for as long as `others`, the other members' data state, is RESTORING.
-
-    The members share their data, so this member then has to go back too. A restore of its own takes precedence.
-    """
-    if rollout.data not in (DataState.IN_USE, DataState.AWAITING_RESTORE):
-        return rollout
-    return with_data(rollout, DataState.AWAITING_RESTORE if others is DataState.RESTORING else DataState.IN_USE)
-
-
 def _after_start_by_hand(rollout: Rollout, data: Data) -> Rollout:
     """Mark the data as RESUMED if somebody has started an old replica since the snapshot, which lacks its writes."""
     replica, has_own_data = data.started, bool(data.runs)
@@ -97,7 +85,7 @@ def _after_start_by_hand(rollout: Rollout, data: Data) -> Rollout:
     started_by_hand = bool(replica) and is_past_copy and not started_by_rollout
     if rollout.data not in _WITHOUT_WRITES or not started_by_hand:
         return rollout
-    note = f"{replica} was started after the copy, so its data is not restored unasked"
+    note = Note.STARTED_AFTER_COPY.of(replica=replica)
     return noted(with_data(rollout, DataState.RESUMED), note)
 
 

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.lifecycles import DATA, DIRECTION, OLD_COPY, DataState, Direction, OldCopy
+from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Replacement, Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
@@ -14,6 +15,7 @@ __all__ = [
     "Decision",
     "halted",
     "noted",
+    "notes_from",
     "replacement_of",
     "reverting",
     "step_by",
@@ -59,21 +61,23 @@ def timed(rollout: Rollout, reason: WaitReason, now: Micros) -> tuple[Rollout, M
     return replace(rollout, waiting_since={**rollout.waiting_since, reason: since}), now - since
 
 
-def halted(rollout: Rollout, code: str, reason: str) -> Rollout:
+def halted(rollout: Rollout, code: str, reason: Reason) -> Rollout:
     """Halt the rollout. If it has halted already, the first cause stays."""
-    return rollout if rollout.halt is not None else replace(rollout, halt=Halt(code=code, reason=reason[:1000]))
+    return rollout if rollout.halt is not None else replace(rollout, halt=Halt(code=code, reason=reason))
 
 
-def noted(rollout: Rollout, text: str) -> Rollout:
-    """Add each line of the text as a note for a person, and keep the latest `NOTES_MAX` notes.
+def noted(rollout: Rollout, *notes: Reason) -> Rollout:
+    """Add notes for a person, and keep the latest `NOTES_MAX`. None is added twice, or repeats the reason of a halt."""
+    kept = list(rollout.notes)
+    for note in notes:
+        if note not in kept and (rollout.halt is None or note != rollout.halt.reason):
+            kept.append(note)
+    return replace(rollout, notes=tuple(kept[-NOTES_MAX:]))
 
-    Nothing is added twice, and neither is a text that the rollout already has as the reason of its halt.
-    """
-    if rollout.halt is not None and rollout.halt.reason == text:
-        return rollout
-    lines = (line[:600] for line in text.split("\n") if line)
-    distinct = tuple(dict.fromkeys((*rollout.notes, *lines)))
-    return replace(rollout, notes=distinct[-NOTES_MAX:])
+
+def notes_from(text: str) -> list[Reason]:
+    """Return each line of a substrate's text as a note."""
+    return [untyped(line) for line in text.splitlines() if line]
 
 
 def with_data(rollout: Rollout, state: DataState) -> Rollout:

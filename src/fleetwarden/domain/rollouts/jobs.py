@@ -11,12 +11,13 @@ from enum import StrEnum, auto
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.versions import JOB_FAILED, JOB_UNAVAILABLE
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Verb
 from fleetwarden.domain.rollout_waits import WaitReason
 from fleetwarden.domain.rollouts.decisions import Decision, halted, step_by, wait_by
-from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_UNAVAILABLE
 
 __all__ = ["Job", "JobState", "next_of_job", "open_job"]
 
@@ -38,6 +39,7 @@ class Job(Record):
     name: str
     state: JobState
     failure: str = ""  # how the job has ended, unless it has succeeded
+    output: str = ""  # the end of a failed job's output
     tidy: bool = False  # nothing of this run is left to clean up
 
 
@@ -70,7 +72,7 @@ def next_of_job(rollout: Rollout, job: Job, now: Micros, overdue_s: float) -> De
     if job.state is JobState.UNAVAILABLE or rollout.halt is not None:
         # The job will not run, so it is taken off the record. A rollout that has halted already keeps its reason.
         others = {name: state for name, state in rollout.jobs.items() if name != job.name}
-        reason = f"its job {job.name} cannot be created; {job.failure}"
+        reason = Halted.JOB_NOT_CREATED.of(job=job.name, error=job.failure)
         return step_by(halted(replace(rollout, jobs=others), JOB_UNAVAILABLE, reason), Verb.END_JOB, job.name)
     if job.state is JobState.ABSENT:
         return step_by(rollout, Verb.CREATE_JOB, job.name)
@@ -84,9 +86,12 @@ def _judged(rollout: Rollout, job: Job) -> Rollout:
 
     The failure counts against the release, so it replaces any earlier cause of a halt.
     """
-    failure = job.failure if job.state is JobState.ENDED else "was removed, so its result is unknown"
-    if not failure:
+    if job.state is JobState.ENDED and not job.failure:
         jobs = {**rollout.jobs, job.name: JobProgress.DONE}
         return replace(rollout, jobs=jobs, ran_job=True, log=(*rollout.log, f"ran its job {job.name}"))
-    halt = Halt(code=JOB_FAILED, reason=f"nothing was replaced, since its job {job.name} {failure}"[:1000])
+    if job.state is JobState.ENDED:
+        reason = Halted.JOB_HAS_FAILED.of(job=job.name, state=job.failure, output=job.output)
+    else:
+        reason = Halted.JOB_WAS_REMOVED.of(job=job.name)
+    halt = Halt(code=JOB_FAILED, reason=reason)
     return replace(rollout, jobs={**rollout.jobs, job.name: JobProgress.FAILED}, halt=halt)

@@ -6,12 +6,14 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
+from fleetwarden.domain.failures import Failing, Halted, as_observed
 from fleetwarden.domain.identifiers import SECOND, show_replica
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.versions import NOT_UP, SHARED_OUTAGE
 from fleetwarden.domain.rollout_state import Rollout, Verb
 from fleetwarden.domain.rollouts.decisions import halted, replacement_of, reverting, with_replacement
 from fleetwarden.domain.rollouts.relapses import RECOVERY, shared_outage
-from fleetwarden.domain.rollouts.versions import NOT_UP, SHARED_OUTAGE
 from fleetwarden.domain.rollouts.views import (
     Copy,
     Life,
@@ -140,7 +142,7 @@ def with_crashes_counted(turn: Turn) -> Turn:
     if tolerates_crashes and is_excused:
         new = replace(new, never_ready=new.life is not Life.READY)  # it counts as starting until it is ready
     elif not tolerates_crashes or new.crashes > CRASHES_TOLERATED:
-        new = replace(new, life=Life.UNHEALTHY, detail="crashed", never_ready=False, unreachable=False)
+        new = replace(new, life=Life.UNHEALTHY, detail="crashed", output="", never_ready=False, unreachable=False)
     return replace(turn, rollout=rollout, replica=replace(turn.replica, new=new))
 
 
@@ -175,23 +177,24 @@ def _judged_by_health(turn: Turn, new: Copy) -> Rollout:
     if turn.is_overdue:  # a person decides
         return turn.rollout
     if new.life not in (Life.STARTING, Life.READY):
-        return _failed(turn, new.detail or new.life.value)
+        has_ended = new.life is not Life.UNHEALTHY or new.crashes
+        how = Halted.ENDED_DURING_START if has_ended and not new.output else Halted.DID_NOT_COME_UP
+        return _failed(turn, how.of(replica=turn.name, state=as_observed(new.detail or new.life.value, new.output)))
     if not turn.elapsed(Verb.START, turn.start_limit_s + turn.view.stable_s):
         return turn.rollout
-    detail = f" ({new.detail})" if new.detail else ""
-    return _failed(turn, f"not healthy after {turn.start_limit_s:g} s{detail}")
+    late = Failing.NOT_HEALTHY_IN_TIME.of(limit_s=f"{turn.start_limit_s:g}", state=new.detail)
+    return _failed(turn, Halted.DID_NOT_COME_UP.of(replica=turn.name, state=late))
 
 
-def _failed(turn: Turn, cause: str) -> Rollout:
+def _failed(turn: Turn, failure: Reason) -> Rollout:
     """Halt the rollout, or revert this replica and try again later if an outage may explain the failure."""
     rollout = turn.rollout
     outage = shared_outage(rollout, turn.view, turn.situation)
     if outage and _may_retry(turn):
         return replace(reverting(rollout), retries=rollout.retries + 1)
-    how = f"{cause} during its start" if cause.startswith(("crashed", "exited")) else f"did not come up: {cause}"
     if outage:
-        return halted(rollout, SHARED_OUTAGE, f"{turn.name} {how}, but {outage}")
-    return halted(rollout, NOT_UP, f"{turn.name} {how}")
+        return halted(rollout, SHARED_OUTAGE, Halted.FAILED_IN_OUTAGE.of(failure=failure, outage=outage))
+    return halted(rollout, NOT_UP, failure)
 
 
 def _may_retry(turn: Turn) -> bool:

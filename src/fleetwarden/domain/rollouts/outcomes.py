@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.identifiers import show_replica
+from fleetwarden.domain.reasons import Reason, untyped
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
 __all__ = ["outcome_of"]
 
@@ -17,14 +18,17 @@ def outcome_of(request: ActionRequest, rollout: Rollout, caveat: str = "") -> Ou
 
     The code `partial` means that the rollout halted after replacing a replica.
     """
-    clauses = [*_replicas(rollout), *filter(None, (*rollout.log, *rollout.notes, caveat))]
+    steps = map(untyped, (*_replicas(rollout), *rollout.log))
+    notes = (*steps, *rollout.notes, *([untyped(caveat)] if caveat else []))
     halt = rollout.halt
     if halt is None:
-        return Outcome(ok=True, detail="; ".join([_result(request, rollout), *clauses]), evidence=rollout.evidence)
+        return Outcome(ok=True, detail=_result(request, rollout), notes=notes, evidence=rollout.evidence)
+    quoted = (each.output for each in halt.reason.parts() if isinstance(each, Reason))
     return Outcome(
         ok=False,
         code="partial" if rollout.replaced else halt.code,
-        detail="; ".join([halt.reason, *clauses]),
+        notes=(halt.reason, *notes),
+        output=next(filter(None, quoted), ""),
         evidence={**rollout.evidence, "failures": [halt.code]},
     )
 

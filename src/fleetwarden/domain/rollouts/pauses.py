@@ -25,7 +25,7 @@ def hold(rollout: Rollout, situation: Situation) -> Wait | None:
     """
     if situation.held:
         return wait_for(WaitReason.HELD_AFTER_JOB if rollout.jobs else WaitReason.HELD, situation.held)
-    if rollout.paused_by and not (rollout.stopped or situation.others.stopped):
+    if rollout.paused_by and not (rollout.stopped or situation.application.stopped):
         return wait_for(WaitReason.PAUSED, rollout.paused_by)
     return None
 
@@ -36,7 +36,7 @@ def for_recovering_copy(rollout: Rollout, view: View, situation: Situation) -> D
     Return None if there is no such copy, or its start allowance is over. Nor does a release wait once it has begun a
     job or stopped for a snapshot, or once another member has begun.
     """
-    if not rollout.release or rollout.stopped or rollout.jobs or situation.others.have_begun:
+    if not rollout.release or rollout.stopped or rollout.jobs or situation.application.begun_elsewhere:
         return None
     starting = (each.id for each in view.replicas if each.old is not None and each.old.never_ready)
     recovering = next((each for each in starting if each in rollout.ready_before), None)

@@ -21,24 +21,26 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
 
     A decision without a step, a wait or a halt means that the first replica may begin.
     """
-    others = situation.others
+    application = situation.application
     risks = [each for each in view.risks if each not in rollout.confirmed]
     if risks and not rollout.stopped:  # stopped replicas are not kept down for a person's answer
         return wait_by(rollout, WaitReason.RISKS, *risks)
-    run_by_others = dict.fromkeys(others.jobs, JobProgress.DONE)  # a shared job runs only once
+    run_by_others = dict.fromkeys(application.jobs, JobProgress.DONE)  # a shared job runs only once
     rollout = replace(rollout, jobs={**run_by_others, **rollout.jobs})
     if backing_up := _backup(rollout, view, situation):
         return backing_up
     if view.data is not None:  # the rollout stops for a snapshot
         replicas = tuple(each.id for each in view.replicas)
-        if copying := snapshot_steps.before_jobs(rollout, view.data, replicas, others, situation.now):
+        if copying := snapshot_steps.before_jobs(rollout, view.data, replicas, application, situation.now):
             return copying
-        if Stage.JOBS not in others.holds:  # the copy is over: downtime beyond a usual start now counts as an outage
+        if (
+            Stage.JOBS not in application.holds
+        ):  # the copy is over: downtime beyond a usual start now counts as an outage
             rollout = replace(rollout, quiet_until=min(rollout.quiet_until, situation.now + OUTAGE_MIN))
     job = next((each for each in view.jobs if each.name not in rollout.jobs), None)
     rollout = replace(rollout, stage=Stage.REPLACE if job is None else Stage.JOBS)
-    if job is None or rollout.stage in others.holds:
-        return Decision(rollout=rollout, wait=others.holds.get(rollout.stage))
+    if job is None or rollout.stage in application.holds:
+        return Decision(rollout=rollout, wait=application.holds.get(rollout.stage))
     return continue_job(rollout, job, situation)
 
 
@@ -56,11 +58,11 @@ def _backup(rollout: Rollout, view: View, situation: Situation) -> Decision | No
     """Work on the backup. Return None if the rollout has a fresh backup, or needs none."""
     if view.backup is None or WITHOUT_BACKUP in rollout.confirmed:
         return None
-    has_changed_something = rollout.jobs or rollout.stopped or situation.others.have_begun
+    has_changed_something = rollout.jobs or rollout.stopped or situation.application.begun_elsewhere
     if rollout.stage > Stage.BACKUP and has_changed_something:  # too late for another backup
         return None
     at_backup = replace(rollout, stage=Stage.BACKUP)
-    hold = situation.others.holds.get(Stage.BACKUP)  # another member has to go first
+    hold = situation.application.holds.get(Stage.BACKUP)  # another member has to go first
     match next_of_backup(rollout, view.backup, situation.now):
         case Halt(code=code, reason=reason):
             return Decision(rollout=halted(at_backup, code, reason))

@@ -5,11 +5,12 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.failures import Failing, Halted, as_observed
 from fleetwarden.domain.identifiers import SECOND, Micros, show_replica
+from fleetwarden.domain.releases.versions import NOT_UP, SUPERSEDED
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import halted
-from fleetwarden.domain.rollouts.versions import NOT_UP, SUPERSEDED
 from fleetwarden.domain.rollouts.views import Copy, Life, Situation, View, is_in, pending_replicas
 
 __all__ = ["RECOVERY", "judged", "shared_outage", "suspects"]
@@ -27,7 +28,7 @@ def judged(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout,
         return rollout, None
     for replica in view.replicas:
         if rollout.release and rollout.replaced.get(replica.id) and not replica.current:
-            reason = f"another tool has given {show_replica(replica.id)} a different revision"
+            reason = Halted.REPLICA_HAS_OTHER_REVISION.of(replica=show_replica(replica.id))
             return halted(rollout, SUPERSEDED, reason), None
     for name, copy in _relapsed(rollout, view).items():
         rollout, wait = _judge(rollout, name, copy, view, situation)
@@ -76,8 +77,11 @@ def _judge(rollout: Rollout, name: str, copy: Copy, view: View, situation: Situa
         return replace(rollout, excused_at=situation.now), wait_for(WaitReason.REPAIR, shown)
     if may_recover:
         return (restart_accepted, None) if is_ready else (rollout, wait_for(WaitReason.RECOVERY, shown))
-    how = "it exited and was restarted" if copy.identity != rollout.replaced[name] else copy.life.value
-    return halted(rollout, NOT_UP, f"{shown} failed after its replacement: {copy.detail or how}"), None
+    if copy.identity != rollout.replaced[name] and not copy.detail:
+        state = Failing.RESTARTED_BY_PLATFORM.of()
+    else:
+        state = as_observed(copy.detail or copy.life.value, copy.output)
+    return halted(rollout, NOT_UP, Halted.FAILED_AFTER_REPLACEMENT.of(replica=shown, state=state)), None
 
 
 def _is_done_and_steady(rollout: Rollout, view: View) -> bool:

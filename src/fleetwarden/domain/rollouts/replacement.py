@@ -12,8 +12,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OldCopy
+from fleetwarden.domain.releases.versions import BACKUP_FAILED, SUPERSEDED, TARGET_CHANGED
 from fleetwarden.domain.rollout_state import Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import (
@@ -29,7 +31,6 @@ from fleetwarden.domain.rollouts.decisions import (
 )
 from fleetwarden.domain.rollouts.new_copy import Turn, judged, with_crashes_counted
 from fleetwarden.domain.rollouts.retirement import retire
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED, DATA_STAYS, SUPERSEDED, TARGET_CHANGED
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in
 
 __all__ = ["next_of_replacement", "old_is_leaving"]
@@ -49,7 +50,7 @@ def next_of_replacement(rollout: Rollout, replica: Replica, view: View, situatio
     if is_putting_old_copy_back or replica.leftover:  # the same step resolves the two copies of an earlier action
         return step_by(turn.rollout, Verb.RESTORE)
     if _is_recreated(turn):
-        reason = f"another tool has recreated {turn.name}"
+        reason = Halted.REPLICA_RECREATED.of(replica=turn.name)
         return Decision(rollout=without_replacement(halted(turn.rollout, SUPERSEDED, reason)))
     turn = replace(turn, rollout=judged(turn))
     if _person_stopped_migrating_release(turn) and _keeps_new_copy(turn) and is_in(replica.new, Life.EXITED):
@@ -110,7 +111,7 @@ def _old_has_left(turn: Turn) -> bool:
 
 def _new_serves_alone(turn: Turn) -> bool:
     """Whether the new copy is proven ready, and the old copy has left or failed."""
-    if not turn.is_ready or turn.situation.others.unproven:
+    if not turn.is_ready or turn.situation.application.unproven:
         return False
     old_has_failed = not is_in(turn.replica.old, Life.READY, Life.STARTING) and not _changed_by_hand(turn.rollout)
     return old_has_failed or _old_has_left(turn)
@@ -155,7 +156,7 @@ def _revert(turn: Turn) -> Decision:
     rollout, old = turn.rollout, turn.replica.old
     may_have_migrated = rollout.jobs or (rollout.release and turn.has_started and turn.has_data)
     if may_have_migrated and _ends_early(turn) and not rollout.stopped:  # no snapshot will undo the migration
-        turn = replace(turn, rollout=noted(rollout, DATA_STAYS))
+        turn = replace(turn, rollout=noted(rollout, Note.DATA_STAYS.of()))
     if retiring := retire(turn, turn.replica.new, new=True):
         return retiring
     # An old copy that the platform has started again since its stop is back in service, and stays so.
@@ -174,7 +175,7 @@ def _go_forward(turn: Turn) -> Decision:
         return _create(turn)
     if _is_to_start(turn):
         return _start(turn)
-    if (turn.awaits_readiness or turn.situation.others.unproven) and not _ends_early(turn):
+    if (turn.awaits_readiness or turn.situation.application.unproven) and not _ends_early(turn):
         return _await_readiness(turn)
     return retire(turn, turn.replica.old, new=False) or _commit(turn)
 
@@ -192,7 +193,8 @@ def _pull_again(turn: Turn) -> Decision:
     """Pull a missing image every `PULL_PAUSE_S`. After `PULL_OVERDUE`, the pulls go on, but the rollout is stalled."""
     rollout, waited = timed(turn.rollout, WaitReason.IMAGE, turn.situation.now)
     is_overdue = waited >= PULL_OVERDUE
-    cause = "" if turn.view.failure is None else f" ({turn.view.failure.reason})"
+    error = None if turn.view.failure is None else turn.view.failure.reason.args.get("error")
+    cause = f" ({error})" if error else ""
     wait = wait_for(WaitReason.IMAGE_OVERDUE if is_overdue else WaitReason.IMAGE, turn.name, cause)
     has_just_pulled = Verb.PREPARE in replacement_of(rollout).done_at and not turn.elapsed(Verb.PREPARE, PULL_PAUSE_S)
     if turn.view.preparing or has_just_pulled:
@@ -221,8 +223,8 @@ def _start(turn: Turn) -> Decision:
 def _await_readiness(turn: Turn) -> Decision:
     """Wait for the new copy to become ready, or for the other member whose health check stands in for it."""
     new = turn.replica.new
-    awaited = turn.situation.others.unproven or "it"
-    doubt = f" ({new.detail})" if new is not None and new.unreachable else ""
+    awaited = turn.situation.application.unproven or "it"
+    doubt = f" ({new.detail})" if new is not None and (new.unreachable or new.awaits_port) else ""
     reason = WaitReason.REPLICA_OVERDUE if turn.is_overdue else WaitReason.REPLICA
     return wait_by(turn.rollout, reason, turn.name, f"{awaited} to become ready{doubt}")
 

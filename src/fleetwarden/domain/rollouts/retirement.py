@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.rollout_state import Step, Verb
 from fleetwarden.domain.rollout_waits import WaitReason
 from fleetwarden.domain.rollouts.decisions import (
@@ -65,7 +66,7 @@ def _await_exit(turn: Turn, copy: Copy, *, new: bool) -> Decision:
     if copy.life is Life.ORPHANED and sweep.name not in done_at:
         return Decision(rollout=turn.rollout, step=sweep)
     if kill.name in done_at and turn.elapsed(kill.name, KILL_WAIT_S):
-        reason = f"{_named(new=new)} of {turn.name} has not ended after SIGKILL"
+        reason = Halted.SURVIVED_SIGKILL.of(copy="new" if new else "old", replica=turn.name)
         return Decision(rollout=without_replacement(halted(turn.rollout, "still_ending", reason)))
     return wait_by(turn.rollout, WaitReason.REPLICA, turn.name, f"{_named(new=new)} to exit")
 

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.releases.versions import SNAPSHOT_FAILED
 from fleetwarden.domain.rollout_state import Rejection, Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision
-from fleetwarden.domain.rollouts.versions import SNAPSHOT_FAILED
 
 __all__ = ["paced", "rejection_to_retry"]
 
@@ -26,7 +26,7 @@ _REJECTED = ("engine_error", "denied", SNAPSHOT_FAILED)
 _STARTS = (Verb.PREPARE, Verb.CREATE, Verb.START, Verb.RESTORE)
 _JOB_CLEANUPS = (Verb.END_JOB, Verb.RESET_JOBS)
 # Without one of these, the service stays down, or has a container that Compose would start on the wrong data.
-_COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_ALL, *_JOB_CLEANUPS)
+_COMPLETIONS = (Verb.COMMIT, Verb.RESTORE, Verb.START_DATABASES, Verb.START_ALL, *_JOB_CLEANUPS)
 
 
 def rejection_to_retry(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rejection | None:

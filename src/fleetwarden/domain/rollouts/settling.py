@@ -7,12 +7,15 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Outcome
+from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_replica
 from fleetwarden.domain.lifecycles import DataState, OldCopy
+from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.decisions import (
     halted,
     noted,
+    notes_from,
     replacement_of,
     reverting,
     with_old_copy,
@@ -20,7 +23,6 @@ from fleetwarden.domain.rollouts.decisions import (
     with_stop_undone,
     without_replacement,
 )
-from fleetwarden.domain.rollouts.report import OLD_REPLICAS_RUN, leftover_job_note, stale_job_note
 from fleetwarden.domain.rollouts.retries import rejection_to_retry
 
 __all__ = ["fenced", "settled"]
@@ -80,7 +82,15 @@ def _concluded(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> R
         return rollout if outcome.ok else _after_refusal(rollout, step, outcome)
     if not outcome.ok:
         return _after_failure(rollout, step, outcome, now)
-    return _done(noted(rollout, outcome.detail), step, now)
+    return _done(_reported(rollout, outcome), step, now)
+
+
+def _reported(rollout: Rollout, outcome: Outcome) -> Rollout:
+    """Add what a step reports. Its output is that of a failed new copy, and so belongs to the reason of the halt."""
+    halt = rollout.halt
+    if halt is not None and outcome.output and not halt.reason.output:
+        rollout = replace(rollout, halt=replace(halt, reason=replace(halt.reason, output=outcome.output)))
+    return noted(rollout, *notes_from(outcome.detail), *outcome.notes)
 
 
 def _done(rollout: Rollout, step: Step, now: Micros) -> Rollout:
@@ -102,13 +112,13 @@ def _after_failure(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) 
     """
     is_last_step = step.verb in (Verb.COMMIT, Verb.RESTORE)
     if rollout.halt is None and not is_last_step:
-        return halted(rollout, outcome.code, outcome.detail)
+        return halted(rollout, outcome.code, untyped(outcome.detail))
     if rollout.is_one_way and step.verb in (Verb.START, Verb.COMMIT):
         # The step counts as done, so that the rollout goes on to replace its other stopped replicas.
-        left = "its start" if step.verb is Verb.START else "its old container"
-        return _done(noted(rollout, f"{left} is left to a repair: {outcome.detail}"), step, now)
-    reason = f"{show_replica(rollout.replica)} could not be completed"
-    return without_replacement(halted(noted(rollout, outcome.detail), outcome.code, reason))
+        left = Note.START_LEFT_TO_REPAIR if step.verb is Verb.START else Note.OLD_CONTAINER_LEFT_TO_REPAIR
+        return _done(noted(rollout, left.of(error=outcome.detail)), step, now)
+    reason = Halted.REPLACEMENT_INCOMPLETE.of(replica=show_replica(rollout.replica))
+    return without_replacement(halted(_reported(rollout, outcome), outcome.code, reason))
 
 
 def _after_refusal(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
@@ -122,14 +132,14 @@ def _after_refusal(rollout: Rollout, step: Step, outcome: Outcome) -> Rollout:
         rollout = replace(rollout, restore=replace(rollout.restore, refusal=outcome.detail[:300]))
     if rollout.data is DataState.RESTORING:
         return rollout
-    return halted(rollout, outcome.code, outcome.detail)
+    return halted(rollout, outcome.code, untyped(outcome.detail))
 
 
 def _after_start_of_all(rollout: Rollout, outcome: Outcome) -> Rollout:
     """Record that the rollout no longer keeps any replica stopped. If their start has failed, a repair follows."""
     has_old_replicas = any(each not in rollout.replaced for each in rollout.stopped)
-    usual = OLD_REPLICAS_RUN if has_old_replicas else ""
-    return noted(replace(rollout, stopped=()), outcome.detail or usual)
+    usual = [Note.OLD_REPLICAS_RUN.of()] if has_old_replicas else []
+    return noted(replace(rollout, stopped=()), *(notes_from(outcome.detail) or usual))
 
 
 def _after_cleanup(rollout: Rollout, job: str, outcome: Outcome) -> Rollout:
@@ -144,20 +154,20 @@ def _after_cleanup(rollout: Rollout, job: str, outcome: Outcome) -> Rollout:
     if outcome.ok:
         return rollout
     rollout = replace(rollout, untidy=(*rollout.untidy, job))
-    return noted(rollout, leftover_job_note(job)) if job else rollout
+    return noted(rollout, Note.JOB_LEFT_CONTAINER.of(job=job)) if job else rollout
 
 
 def _after_job_reset(rollout: Rollout, outcome: Outcome) -> Rollout:
     """Record the attempt to give the jobs the image of the revision that serves. If it has failed, add a warning."""
     rollout = replace(rollout, tried_job_reset=True)
     if not outcome.ok:
-        return noted(rollout, stale_job_note("its job"))
-    return noted(_without_leftover_notes(rollout, *rollout.untidy), outcome.detail)
+        return noted(rollout, Note.JOB_HAS_LATER_IMAGE.of(job=""))
+    return _reported(_without_leftover_notes(rollout, *rollout.untidy), outcome)
 
 
 def _without_leftover_notes(rollout: Rollout, *jobs: str) -> Rollout:
     """Remove the warnings that these jobs have left a container behind."""
-    outdated = [leftover_job_note(job) for job in jobs]
+    outdated = [Note.JOB_LEFT_CONTAINER.of(job=job) for job in jobs]
     return replace(rollout, notes=tuple(each for each in rollout.notes if each not in outdated))
 
 

@@ -4,6 +4,8 @@
     its halt:  stop every replica, restore, start the old replicas      (only while the data is CHANGED)
     rollback:  check, stop every replica, restore, [replicas]
 
+The application's own databases stop just before each copy or restore, and start just after it.
+
 Every task can be run again. A restore first copies the data that it replaces. Once begun, a restore is completed
 whatever else happens, so the plane starts nothing on half of the data. If somebody else does, the restore is repeated.
 """
@@ -12,27 +14,28 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.reasons import Reason, untyped
+from fleetwarden.domain.releases.turns import Proceed
+from fleetwarden.domain.releases.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED
 from fleetwarden.domain.rollout_state import Failed, Restore, Rollout, Stage, Task, Verb
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, halted, noted, step_by, wait_by, with_data
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.members import Others
-from fleetwarden.domain.rollouts.snapshots import REPEATS, SOURCE, Data, Run, snapshot_id
-from fleetwarden.domain.rollouts.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED, UNCOVERED_DATA
+from fleetwarden.domain.rollouts.snapshots import REPEATS, SOURCE, Data, DatabaseState, Run, snapshot_id
 
 __all__ = ["after_halt", "before_jobs", "start_again"]
 
 RETRY_AFTER: Micros = 15 * SECOND
 REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
 CHECK_FACTOR = 6  # times the timeout, since a check makes the first pass of the copy while the service still runs
-_KEPT_ASIDE = "the newer files may hold writes that exist nowhere else, and are kept until you remove that snapshot"
 _UNDOING = (DataState.CHANGED, DataState.RESTORED, DataState.NOT_RESTORED, DataState.ACCEPTED)
 
 
 def before_jobs(
-    rollout: Rollout, data: Data, replicas: tuple[str, ...], others: Others, now: Micros
+    rollout: Rollout, data: Data, replicas: tuple[str, ...], application: Proceed, now: Micros
 ) -> Decision | None:
     """Check the data, stop the replicas, and then copy the data (in a release) or restore it (in a rollback).
 
@@ -40,29 +43,31 @@ def before_jobs(
     """
     task = Task.COPY if rollout.release else Task.RESTORE
     if data.refusal and rollout.data is not DataState.RESTORING:
-        return _give_up(rollout, data.refusal)
+        return _give_up(rollout, Halted.SNAPSHOT_REFUSED.of(obstacle=data.refusal))
     if data.obstacle and not rollout.stopped:
-        return _give_up(rollout, data.obstacle)
+        return _give_up(rollout, Halted.SNAPSHOT_REFUSED.of(obstacle=data.obstacle))
     if data.runs and Task.CHECK not in rollout.tasks:
         rollout = replace(rollout, stage=Stage.CHECK)
-        return _held(rollout, others) or _check_or_copy(rollout, Task.CHECK, data, now)
+        return _held(rollout, application) or _check_or_copy(rollout, Task.CHECK, data, now)
     if task in rollout.tasks:
-        return _tidy(rollout, data)
+        return _tidy(rollout, data) or _start_databases(rollout, data)
     copies_beside_writer = rollout.release and data.runs and data.writer
     if copies_beside_writer and data.runs[task].state is not JobState.ABSENT:  # the copy has begun
-        return _give_up(rollout, f"{data.writer} was started during the copy")
+        return _give_up(rollout, Halted.WRITER_STARTED.of(writer=data.writer))
     if data.active or not rollout.stopped:
         rollout = replace(rollout, stage=Stage.STOP)
-        return _held(rollout, others) or _stop(_with_stopped(rollout, data, replicas, now), data, now)
+        return _held(rollout, application) or _stop(_with_stopped(rollout, data, replicas, now), data, now)
     if not data.runs:  # this member has no data of its own, and only had to stop
         return _tidy(rollout, data)
     rollout = replace(rollout, stage=Stage.COPY)
-    if held := _held(rollout, others):
+    if held := _held(rollout, application):
         return held
-    return _check_or_copy(rollout, task, data, now) if rollout.release else _restore(rollout, data, now)
+    if data.databases.may_run:
+        return _stop(rollout, data, now, Verb.STOP_DATABASES)
+    return _check_or_copy(rollout, task, data, now) if rollout.release else _restore(rollout, data, application, now)
 
 
-def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> Decision | None:
+def after_halt(rollout: Rollout, data: Data, application: Proceed, now: Micros) -> Decision | None:
     """Restore the data after a halt, either to undo a deploy or to complete a rollback.
 
     Return the next step or wait, or None once replicas may start on the data.
@@ -72,35 +77,39 @@ def after_halt(rollout: Rollout, data: Data, others: Others, now: Micros) -> Dec
         restore_is_due = is_undoing and rollout.data is DataState.CHANGED and Task.COPY in rollout.tasks
     else:
         is_undoing = False
-        restore_is_due = rollout.data is DataState.AWAITING_RESTORE and bool(data.runs)
+        restore_is_due = rollout.awaits_restore(application.data) and bool(data.runs)
     is_restoring = rollout.data is DataState.RESTORING
     # No old replica may run until the undo or the restore is over.
     if data.active and (is_undoing or restore_is_due or is_restoring):
         return _stop(rollout, data, now)
     if not (restore_is_due or is_restoring):
-        return _tidy(rollout, data)
+        return _tidy(rollout, data) or _start_databases(rollout, data)
     rollout = replace(rollout, stage=Stage.UNDO if rollout.release else Stage.COPY)
-    held = _held(rollout, others)
+    held = _held(rollout, application)
     if restore_is_due and held is not None:  # a restore that has begun waits for no other member
         return held
-    return _restore(rollout, data, now)
+    if data.databases.may_run:
+        return _stop(rollout, data, now, Verb.STOP_DATABASES)
+    return _restore(rollout, data, application, now)
 
 
-def start_again(rollout: Rollout, data: Data, others: Others, now: Micros) -> Decision:
+def start_again(rollout: Rollout, data: Data, application: Proceed, now: Micros) -> Decision:
     """Start the replicas that a halted rollout has stopped for a snapshot. If none is stopped, finish the rollout."""
     if not rollout.stopped:
         return Decision(rollout=rollout)
     if data.stopping:
         return wait_by(rollout, WaitReason.STOP)
     rollout = replace(rollout, stage=Stage.RESUME)
-    if held := _held(rollout, others):
+    if held := _held(rollout, application):
         return held
     return step_by(replace(rollout, begun_at={Verb.START_ALL: now, **rollout.begun_at}), Verb.START_ALL)
 
 
-def _held(rollout: Rollout, others: Others) -> Decision | None:
+def _held(rollout: Rollout, application: Proceed) -> Decision | None:
     """Wait if another member of the application has to go first in the rollout's stage."""
-    return Decision(rollout=rollout, wait=others.holds[rollout.stage]) if rollout.stage in others.holds else None
+    return (
+        Decision(rollout=rollout, wait=application.holds[rollout.stage]) if rollout.stage in application.holds else None
+    )
 
 
 def _tidy(rollout: Rollout, data: Data) -> Decision | None:
@@ -109,9 +118,18 @@ def _tidy(rollout: Rollout, data: Data) -> Decision | None:
     return None if data.tidy or cleanup_has_failed else step_by(rollout, Verb.TIDY)
 
 
-def _give_up(rollout: Rollout, reason: str, code: str = SNAPSHOT_FAILED) -> Decision:
+def _start_databases(rollout: Rollout, data: Data) -> Decision | None:
+    """Start the databases that the rollout has stopped, and wait for them. Return None once they run."""
+    if data.databases in (DatabaseState.ABSENT, DatabaseState.RUNNING):
+        return None
+    if data.databases is DatabaseState.STARTING or data.stopping:
+        return wait_by(rollout, WaitReason.DATABASE, "stop" if data.stopping else "start")
+    return step_by(rollout, Verb.START_DATABASES)
+
+
+def _give_up(rollout: Rollout, reason: Reason, code: str = SNAPSHOT_FAILED) -> Decision:
     """Halt the rollout before its first replica, and clean up after the tasks."""
-    return step_by(halted(rollout, code, f"nothing was replaced, since {reason}"), Verb.TIDY)
+    return step_by(halted(rollout, code, reason), Verb.TIDY)
 
 
 def _with_stopped(rollout: Rollout, data: Data, replicas: tuple[str, ...], now: Micros) -> Rollout:
@@ -124,8 +142,8 @@ def _with_stopped(rollout: Rollout, data: Data, replicas: tuple[str, ...], now: 
     )
 
 
-def _stop(rollout: Rollout, data: Data, now: Micros) -> Decision:
-    """Stop every replica, or wait for a stop that is in progress.
+def _stop(rollout: Rollout, data: Data, now: Micros, verb: Verb = Verb.STOP_ALL) -> Decision:
+    """Stop every replica or every database, or wait for a stop that is in progress.
 
     A failed stop normally halts the rollout. The stop before a restore cannot be given up, so it is retried here every
     `RETRY_AFTER`, and the rollout is stalled meanwhile.
@@ -133,12 +151,13 @@ def _stop(rollout: Rollout, data: Data, now: Micros) -> Decision:
     refusal = (data.refusal or rollout.restore.refusal)[:300]
     rollout = replace(rollout, restore=replace(rollout.restore, refusal=refusal))
     stall = wait_for(WaitReason.STOP_FAILED, refusal) if refusal else None
-    began = rollout.begun_at.get(Verb.STOP_ALL)
+    began = rollout.begun_at.get(verb)
     if data.stopping and began is not None:
-        return Decision(rollout=rollout, wait=stall or wait_for(WaitReason.STOP))
+        wait = wait_for(WaitReason.STOP) if verb is Verb.STOP_ALL else wait_for(WaitReason.DATABASE, "stop")
+        return Decision(rollout=rollout, wait=stall or wait)
     if stall is not None and began is not None and now - began < RETRY_AFTER:
         return Decision(rollout=rollout, wait=stall)
-    stopping = step_by(replace(rollout, begun_at={**rollout.begun_at, Verb.STOP_ALL: now}), Verb.STOP_ALL)
+    stopping = step_by(replace(rollout, begun_at={**rollout.begun_at, verb: now}), verb)
     return replace(stopping, wait=stall)
 
 
@@ -150,15 +169,15 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
     run = data.runs[task]
     limit_s = data.timeout_s * (CHECK_FACTOR if task is Task.CHECK else 1)
     if run.state is JobState.RUNNING and _age(rollout, now) > limit_s * SECOND:
-        return _give_up(rollout, f"the {task} of its data has not ended after {limit_s:g} s")
+        return _give_up(rollout, Halted.TASK_OVERDUE.of(task=task.value, limit_s=f"{limit_s:g}"))
     if run.state is JobState.RUNNING:
         return wait_by(rollout, WaitReason.TASK, task)
     if data.writer and task is Task.COPY:
-        return _give_up(rollout, f"{data.writer} can write to its data")
+        return _give_up(rollout, Halted.WRITER_IS_RUNNING.of(writer=data.writer))
     if run.state is JobState.ABSENT:
         return _begin(rollout, task, now)
     if run.failure:
-        reason = f"its data cannot be {'copied' if rollout.release else 'restored'}; {run.failure}"
+        reason = (Halted.DATA_NOT_COPIED if rollout.release else Halted.DATA_NOT_RESTORED).of(error=run.failure)
         return _give_up(rollout, reason, INCOMPLETE if run.how is Failed.INTERRUPTED else SNAPSHOT_FAILED)
     rollout = replace(rollout, tasks=(*rollout.tasks, task))
     if task is Task.COPY:
@@ -168,7 +187,7 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
     return step_by(rollout, Verb.TIDY)
 
 
-def _restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
+def _restore(rollout: Rollout, data: Data, application: Proceed, now: Micros) -> Decision:
     """Begin the restore, wait for it, or deal with its result."""
     run = data.runs[Task.RESTORE]
     if run.state is not JobState.ABSENT:  # a restore has begun, even if the stored state does not say so
@@ -178,16 +197,17 @@ def _restore(rollout: Rollout, data: Data, now: Micros) -> Decision:
     if run.state is JobState.RUNNING:
         return _await_restore(rollout, data, now)
     if data.writer:
-        may_be_given_up = rollout.data is DataState.IN_USE  # a rollback that has not touched the data yet
+        # A rollback may be given up until a member has touched the data.
+        may_be_given_up = rollout.data is DataState.IN_USE and not rollout.awaits_restore(application.data)
         return wait_by(
             rollout, WaitReason.WRITER_BEFORE_ROLLBACK if may_be_given_up else WaitReason.WRITER, data.writer
         )
     if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
         return step_by(_restored(rollout, data), Verb.TIDY)
     if run.how is Failed.NO_SOURCE:
-        reason = f"its data cannot be restored; {run.failure}"
         ended = with_data(replace(rollout, tasks=(*rollout.tasks, Task.RESTORE)), DataState.NOT_RESTORED)
-        return _give_up(noted(ended, reason), reason)
+        ended = noted(ended, Note.SNAPSHOT_GONE.of(error=run.failure))  # an earlier halt keeps its own reason
+        return _give_up(ended, Halted.DATA_NOT_RESTORED.of(error=run.failure))
     if rollout.data is DataState.RESTORING:
         return _restore_again(rollout, run, now)
     return _begin(with_data(rollout, DataState.RESTORING), Task.RESTORE, now)
@@ -212,7 +232,7 @@ def _restore_again(rollout: Rollout, run: Run, now: Micros) -> Decision:
     if failure and _age(rollout, now) < RETRY_AFTER:
         return wait_by(rollout, WaitReason.RESTORE_FAILED, failure)
     if run.spoilt_by or run.how is Failed.DIFFERS:
-        note = f"{run.spoilt_by or 'another program'} ran during the restore, which was therefore repeated"
+        note = Note.RESTORE_REPEATED.of(writer=run.spoilt_by or "another program")
         rollout = noted(replace(rollout, evidence={**rollout.evidence, REPEATS: repeats + 1}), note)
     if not failure:
         return _begin(rollout, Task.RESTORE, now)
@@ -226,13 +246,12 @@ def _restored(rollout: Rollout, data: Data) -> Rollout:
     """Record a restore that has succeeded, and say where the newer files are."""
     source = rollout.evidence.get(SOURCE)
     aside = snapshot_id(data.key, Task.RESTORE)
-    origin = f" from the snapshot {source}" if source else ""
-    notes = [f"it restored its data{origin}, and set the newer files aside as the snapshot {aside}", _KEPT_ASIDE]
+    notes = [Note.DATA_RESTORED.of(source=source, aside=aside), Note.NEWER_FILES_KEPT.of()]
     if data.set_aside == 0:
-        notes = [f"its data still equalled the snapshot {source}" if source else "its data was unchanged"]
-    notes += data.caveats
+        notes = [Note.DATA_EQUALLED_SNAPSHOT.of(source=source) if source else Note.DATA_UNCHANGED.of()]
+    notes += map(untyped, data.caveats)
     if rollout.uncovered:
-        notes.append(UNCOVERED_DATA)
+        notes.append(Note.DATA_NOT_COVERED.of())
     done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restore=Restore(), notes=(*rollout.notes, *notes))
     return with_data(done, DataState.RESTORED)
 

@@ -11,10 +11,12 @@ from fleetwarden.domain.rollout_state import Failed, Task
 from fleetwarden.domain.rollouts.jobs import JobState
 
 __all__ = [
+    "DATABASES",
     "LEFT_OUT",
     "REPEATS",
     "SOURCE",
     "Data",
+    "DatabaseState",
     "Listing",
     "Occasion",
     "Run",
@@ -24,6 +26,7 @@ __all__ = [
 ]
 
 # In a rollout's evidence:
+DATABASES = "stopped_databases"  # the containers that it has stopped besides its replicas
 REPEATS = "restore_repeats"  # how often a writer has spoilt its restore
 SOURCE = "restore_source"  # the snapshot that a restore takes
 
@@ -42,6 +45,7 @@ class Occasion(StrEnum):
     DEPLOY = auto()
     RESTORE = auto()  # a restore has set this data aside
     REQUEST = auto()  # a person has taken it
+    CRASH = auto()  # the container had crashed and stayed down, so a prune could have deleted its volumes
     FILES = auto()  # it has the files that a replaced container had added outside its mounts
 
 
@@ -58,7 +62,7 @@ class Snapshot(Record):
     size_kb: int | None = None
     complete: bool = True
     unique_writes: bool = False  # it may hold writes that exist nowhere else, so only a person removes it
-    left_out: Mapping[str, str] = {}  # the paths that have no copy, each with a key of `LEFT_OUT`
+    left_out: Mapping[str, str] = {}  # what has no copy, each with a key of `LEFT_OUT` or a reason in words
     failure: str = ""  # why a copy that a person has requested will not be completed
 
     @property
@@ -91,6 +95,20 @@ class Run(Record):
     spoilt_by: str = ""  # a writer that has run during this restore, or since the restore failed
 
 
+class DatabaseState(StrEnum):
+    """The state of the database servers whose data a snapshot has."""
+
+    ABSENT = auto()  # it has none
+    RUNNING = auto()  # and left alone
+    STOPPED = auto()
+    STARTING = auto()
+    UNSETTLED = auto()  # their stop or their start is incomplete, or somebody else has started one
+
+    @property
+    def may_run(self) -> bool:
+        return self not in (DatabaseState.ABSENT, DatabaseState.STOPPED)
+
+
 class Data(Record):
     """What the substrate shows of a service's data, and of the replicas and tasks that work on it."""
 
@@ -102,7 +120,8 @@ class Data(Record):
     refusal: str = ""  # why the stop of the replicas has failed
     obstacle: str = ""  # why the replicas should not be stopped at all
     active: bool = False  # a replica runs, or would after a reboot
-    stopping: bool = False
+    stopping: bool = False  # also while its databases stop
+    databases: DatabaseState = DatabaseState.ABSENT
     started: str = ""  # an old replica that has run since the last stop
     writer: str = ""  # a running container that can write to the data
     tidy: bool = True  # no task has left anything behind

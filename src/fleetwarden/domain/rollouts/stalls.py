@@ -6,39 +6,60 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, OutboxRecord
+from fleetwarden.domain.concerns import Concern, Found, Topic
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.domain.reasons import untyped
+from fleetwarden.domain.releases.versions import SNAPSHOT, UNRESTORED
 from fleetwarden.domain.rollout_state import Failed, Rollout, Stage, Task
 from fleetwarden.domain.rollout_waits import WaitReason, WayOut
 from fleetwarden.domain.rollouts.decisions import noted, with_data
 from fleetwarden.domain.rollouts.snapshots import SOURCE
-from fleetwarden.domain.rollouts.versions import SNAPSHOT, UNRESTORED
 from fleetwarden.domain.sentences import prose
 
-__all__ = ["describe_data", "left_removed", "stall_accepted", "stall_notice", "stall_report"]
+__all__ = ["describe_data", "left_removed", "stall_accepted", "stall_of", "stall_report"]
 
-_ABORT = "to go back: fleetwarden rollout abort {name}"
-_ADVICE: Mapping[WayOut, str] = {
-    WayOut.APPROVE: "to approve: fleetwarden rollout promote {name}; " + _ABORT,
-    WayOut.PROMOTE: "to go on: fleetwarden rollout promote {name}; " + _ABORT,
-    WayOut.ABORT: _ABORT,
-    WayOut.EXPLAIN: "to see what holds it: fleetwarden explain {name}",
-    WayOut.REMOVE_CAUSE: "to go on, remove the cause; until then, do not start its containers by hand or with Compose",
-    WayOut.ACCEPT: "to go on, remove the cause; to start it on that data anyway: fleetwarden rollout accept {name}",
+_GO_BACK = ("to go back", Verb.ABORT)
+_STEPS: Mapping[WayOut, tuple[tuple[str, Verb | None], ...]] = {  # each with its label
+    WayOut.APPROVE: (("to approve", Verb.PROMOTE), _GO_BACK),
+    WayOut.PROMOTE: (("to go on", Verb.PROMOTE), _GO_BACK),
+    WayOut.ABORT: (_GO_BACK,),
+    WayOut.EXPLAIN: (("to see what holds it", Verb.EXPLAIN),),
+    WayOut.REMOVE_CAUSE: (
+        ("to go on, remove the cause", None),
+        ("until then, do not start its containers by hand or with Compose", None),
+    ),
+    WayOut.ACCEPT: (("to go on, remove the cause", None), ("to start it on that data anyway", Verb.ACCEPT)),
 }
 _SEVERITIES = {WaitReason.HELD_AFTER_JOB: "critical", WaitReason.RISKS: "error"}  # other stalls are warnings
 
 
-def stall_notice(name: str, rollout: Rollout) -> tuple[str, str]:
-    """Return the severity and the text of the notice about a stalled rollout of this service."""
+def stall_of(action: OutboxRecord) -> Concern | None:
+    """Return the concern of an action whose rollout needs a person.
+
+    A stall that returns with the same reason and no step in between, as after a pause, is the same occurrence.
+    """
+    rollout, name = action.rollout, action.request.target
+    if rollout is None or rollout.wait is None or not rollout.needs_person:
+        return None
     wait = rollout.wait
-    assert wait is not None
     assert wait.way_out is not None
-    action = "restart" if rollout.kind == Kind.RESTART and not rollout.release else "rollout"
-    headline = f"{name}: the {action} waits with {rollout.updated} of {rollout.total} updated"
+    code = Found.RESTART_WAITS if rollout.kind == Kind.RESTART and not rollout.release else Found.ROLLOUT_WAITS
     data = describe_data(rollout) if rollout.restore_stalled else ""
-    advice = _ADVICE[WayOut.ACCEPT if rollout.is_stuck_one_way else wait.way_out].format(name=name)
-    return _SEVERITIES.get(wait.reason, "warning"), prose(headline, wait.text, data, advice)
+    steps = _STEPS[WayOut.ACCEPT if rollout.is_stuck_one_way else wait.way_out]
+    advice = "; ".join(label if verb is None else f"{label}: {command_of(verb, name)}" for label, verb in steps)
+    return Concern(
+        topic=Topic.STALLED_ROLLOUT,
+        name=name,
+        subject=name,
+        reason=code.of(updated=rollout.updated, total=rollout.total, why=(wait.text, data, advice)),
+        severity=_SEVERITIES.get(wait.reason, "warning"),
+        occurrence=f"{action.seq} {rollout.steps} {wait.reason}",
+        actor=action.request.asked_by,
+        facts={"action": action.id},
+    )
 
 
 def stall_report(rollout: Rollout) -> str:
@@ -62,15 +83,15 @@ def stall_accepted(rollout: Rollout, why: str) -> Rollout:
     A rollout that cannot replace its stopped replicas then starts their old copies. Any other gives up its restore.
     """
     if rollout.is_stuck_one_way:
-        note = f"its stopped replicas were started on the data of another version by {why}"
+        note = Note.STARTED_ON_OTHER_DATA.of(by=why)
         return noted(with_data(replace(rollout, rejection=None, wait=None), DataState.OVERRULED), note)
-    accepted = noted(rollout, f"its restore was ended by {why}")
+    accepted = noted(rollout, Note.RESTORE_ENDED_BY_PERSON.of(by=why))
     if Task.RESTORE not in rollout.tasks:
         accepted = with_data(replace(accepted, tasks=(*rollout.tasks, Task.RESTORE)), DataState.ACCEPTED)
         has_own_data = bool(rollout.paths)
         if has_own_data:  # UNRESTORED keeps the incident open, since nothing has compared the data with the snapshot
             state = describe_data(rollout)
-            accepted = noted(replace(accepted, evidence={**rollout.evidence, UNRESTORED: state}), state)
+            accepted = noted(replace(accepted, evidence={**rollout.evidence, UNRESTORED: state}), untyped(state))
     # If the restore has not begun, the stop before it may be what keeps failing. The stage RESUME skips that stop.
     stage = rollout.stage if rollout.data is DataState.RESTORING else Stage.RESUME
     return replace(accepted, stage=stage, restore=replace(rollout.restore, refusal=""), wait=None)

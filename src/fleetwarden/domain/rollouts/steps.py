@@ -16,8 +16,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.releases.revisions import releases_edit
+from fleetwarden.domain.releases.versions import ABORTED, ROLLOUTS, TARGET_CHANGED
 from fleetwarden.domain.rollout_state import JobProgress, Order, Replacement, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason
 from fleetwarden.domain.rollouts import data_states, pauses, preparation, relapses, snapshot_steps
@@ -32,8 +35,6 @@ from fleetwarden.domain.rollouts.decisions import (
 from fleetwarden.domain.rollouts.jobs import open_job
 from fleetwarden.domain.rollouts.replacement import next_of_replacement, old_is_leaving
 from fleetwarden.domain.rollouts.retries import paced
-from fleetwarden.domain.rollouts.revisions import releases_edit
-from fleetwarden.domain.rollouts.versions import ABORTED, ROLLOUTS, TARGET_CHANGED
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in, pending_replicas
 
 __all__ = ["STEP_LATENESS_S", "View", "aborted", "begun", "is_rolling", "leaves_gap", "next_step"]
@@ -57,12 +58,12 @@ def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, .
     )
 
 
-def aborted(rollout: Rollout, reason: str) -> Rollout:
-    """Halt the rollout on a person's command.
+def aborted(rollout: Rollout, by: str) -> Rollout:
+    """Halt the rollout on a person's command. `by` names that person, and their reason.
 
     The data state is updated in the same change, so that no other member sees the halt with an outdated data state.
     """
-    return data_states.after_abort(halted(rollout, ABORTED, reason))
+    return data_states.after_abort(halted(rollout, ABORTED, Halted.ABORTED_BY_PERSON.of(by=by)))
 
 
 def leaves_gap(rollout: Rollout) -> bool:
@@ -72,7 +73,7 @@ def leaves_gap(rollout: Rollout) -> bool:
 
 def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """Return the rollout's new state and its next step. With neither a step nor a `wait`, it has finished."""
-    if rollout.stopped or situation.others.stopped:  # nothing may keep the application from serving again
+    if rollout.stopped or situation.application.stopped:  # nothing may keep the application from serving again
         situation = replace(situation, held="", unapproved="", outage="")
     viewed = data_states.as_viewed(_counted(rollout, view), view, situation)
     decision = _decide(viewed, view, situation)
@@ -104,7 +105,8 @@ def _decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
         replica = next((each for each in view.replicas if each.id == rollout.replica), None)
         if replica is not None:
             return _continue_replica(rollout, replica, view, situation)
-        rollout = without_replacement(halted(rollout, TARGET_CHANGED, f"{show_replica(rollout.replica)} was removed"))
+        removed = Halted.REPLICA_REMOVED.of(replica=show_replica(rollout.replica))
+        rollout = without_replacement(halted(rollout, TARGET_CHANGED, removed))
     job = open_job(rollout, view.jobs)
     if job is not None:  # even a halted rollout waits for its job
         return preparation.continue_job(rollout, job, situation)
@@ -165,8 +167,14 @@ def _begin_replica(rollout: Rollout, replica: Replica, view: View, situation: Si
     # The pauses up to the present count are over. Before the first replacement, that count has only replicas that an
     # earlier rollout has updated, and those skip no pause.
     passed = rollout.updated if rollout.replaced else 0
-    rollout = replace(rollout, replacement=replacement, replacing=True, promoted=max(rollout.promoted, passed))
-    return next_of_replacement(rollout, replica, view, situation)
+    rollout = replace(rollout, promoted=max(rollout.promoted, passed))
+    return next_of_replacement(_replacing(rollout, replacement), replica, view, situation)
+
+
+def _replacing(rollout: Rollout, replacement: Replacement) -> Rollout:
+    """Record the replacement that begins. From here on, a rollback counts its application's restore as its own."""
+    rollout = replace(rollout, replacement=replacement, replacing=True)
+    return rollout if rollout.release else data_states.after_progress(rollout)
 
 
 def _after_halt(rollout: Rollout, view: View, situation: Situation) -> Decision:
@@ -175,20 +183,19 @@ def _after_halt(rollout: Rollout, view: View, situation: Situation) -> Decision:
     After a stop for a snapshot, restore the data if that is due. Then start the old replicas again, or replace them if
     they no longer fit the data.
     """
-    data, others = view.data, situation.others
+    data, application = view.data, situation.application
     if data is None:  # the rollout does not stop for a snapshot, so nothing is left to do
         return Decision(rollout=rollout)
-    if restoring := snapshot_steps.after_halt(rollout, data, others, situation.now):
+    if restoring := snapshot_steps.after_halt(rollout, data, application, situation.now):
         return restoring
     left = (each for each in view.replicas if each.id in rollout.stopped and each.id not in rollout.replaced)
     replica = next((each for each in left if is_in(each.old, Life.EXITED, Life.PENDING)), None)
-    if replica is None or not rollout.is_one_way:
-        return snapshot_steps.start_again(rollout, data, others, situation.now)
+    if replica is None or not (rollout.is_one_way or rollout.awaits_restore(application.data)):
+        return snapshot_steps.start_again(rollout, data, application, situation.now)
     rollout = replace(rollout, stage=Stage.REPLACE)
-    if Stage.REPLACE in others.holds:
-        return Decision(rollout=rollout, wait=others.holds[Stage.REPLACE])
-    rollout = replace(rollout, replacement=Replacement(replica=replica.id), replacing=True)
-    return next_of_replacement(rollout, replica, view, situation)
+    if Stage.REPLACE in application.holds:
+        return Decision(rollout=rollout, wait=application.holds[Stage.REPLACE])
+    return next_of_replacement(_replacing(rollout, Replacement(replica=replica.id)), replica, view, situation)
 
 
 def _job_cleanup(rollout: Rollout, view: View, situation: Situation) -> Decision:

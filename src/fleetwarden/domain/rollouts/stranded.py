@@ -6,8 +6,9 @@ from collections.abc import Collection
 
 from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.lifecycles import DataState
-from fleetwarden.domain.rollout_state import Rollout
-from fleetwarden.domain.rollouts.applications import application_of
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.rollout_state import Rollout, Stage
+from fleetwarden.domain.rollouts.snapshots import DATABASES
 
 __all__ = ["stranded_services"]
 
@@ -27,7 +28,8 @@ def stranded_services(records: Collection[OutboxRecord]) -> list[str]:
         if replicas and _data_owner(record) in touched:
             sentences.append(f"{name} may be stopped. Do not start it: its data may be half restored or migrated")
         elif replicas:
-            sentences.append(f"{name} is stopped for a snapshot. To start it, run `docker start {' '.join(replicas)}`")
+            containers = " ".join([*rollout.evidence.get(DATABASES, ()), *replicas])
+            sentences.append(f"{name} is stopped for a snapshot. To start it, run `docker start {containers}`")
     return sorted(sentences)
 
 
@@ -39,4 +41,7 @@ def _data_owner(record: OutboxRecord) -> object:
 def _may_have_touched_data(rollout: Rollout) -> bool:
     if rollout.jobs or rollout.replacing:
         return True
-    return rollout.data not in _UNTOUCHED_BY_RELEASE if rollout.release else rollout.is_one_way
+    if rollout.release:
+        return rollout.data not in _UNTOUCHED_BY_RELEASE
+    is_past_copy = bool(rollout.stopped) and rollout.stage in (Stage.JOBS, Stage.REPLACE)  # another member restores
+    return rollout.is_one_way or is_past_copy

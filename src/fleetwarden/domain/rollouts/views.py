@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import StrEnum, auto
 
 from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.turns import Proceed
 from fleetwarden.domain.rollout_state import Halt, Rollout
 from fleetwarden.domain.rollouts.backup import Backup
 from fleetwarden.domain.rollouts.jobs import Job
-from fleetwarden.domain.rollouts.members import Others
 from fleetwarden.domain.rollouts.snapshots import Data
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
@@ -34,6 +35,7 @@ class Copy(Record):
     life: Life
     identity: str = ""  # changes with every restart
     detail: str = ""
+    output: str = ""  # see `ObservedInstance`
     checked: bool = False  # it has a health check
     failing: bool = False  # its latest probe failed, although it may still count as ready
     drains: bool = False  # it has a proxy or a hook to notify before it stops
@@ -44,6 +46,7 @@ class Copy(Record):
     denied: bool = False  # its stop was denied after that step had ended, and has had no effect
     crashes: int = 0  # how often the platform has restarted it; set only for the new copy that the rollout awaits
     ran_s: float = 0.0  # its longest known run; also set only for that new copy
+    awaits_port: bool = False  # it has yet to listen as its predecessor did, which `detail` says
     listened: bool = False  # that new copy has been seen to listen on a port
 
 
@@ -82,6 +85,7 @@ class View(Record):
     jobs: tuple[Job, ...] = ()  # shown until the first replica
     stale_jobs: bool = False  # a job has the image of a release that no replica runs
     data: Data | None = None  # shown if the rollout stops every replica for a snapshot
+    databases: Mapping[str, str] = {}  # the names, by selector, of its own databases, which would stop too
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
 
@@ -96,7 +100,7 @@ class Situation(Record):
     unapproved: str = ""  # why the next replica requires an approval that the rollout does not have
     forbidden: bool = False  # the policy forbids a halted rollout that has stopped every replica
     revert_needs_approval: bool = False  # a rule forbids its rollback, or its failure may be its database's
-    others: Others = Others()  # the other members of its application
+    application: Proceed = Proceed()  # what its application lets it do
 
 
 def is_in(copy: Copy | None, *lives: Life) -> bool:

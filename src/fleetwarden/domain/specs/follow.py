@@ -14,10 +14,11 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, word
 from fleetwarden.domain.records import Record
 
-__all__ = ["RANGES", "FollowBlock", "Track", "is_off", "read_follow"]
+__all__ = ["NO_CEILING", "RANGES", "FollowBlock", "Track", "is_off", "read_follow"]
 
 RANGES = {"interval_s": (1, 30 * 86_400), "min_age_s": (0, 365 * 86_400)}
 PATTERNS_MAX = 32
+NO_CEILING = "off"  # as `at_most`
 _FOR_VERSIONS = ("include", "exclude", "at_most")
 _KEYS = ("track", "set", "notify_only", *RANGES, *_FOR_VERSIONS)
 _PATTERN = re.compile(r"(?:[\w.*?-]|\[!?[\w.-]+])+", re.ASCII)
@@ -74,9 +75,7 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     track = word(findings, "follow track" if node.mapping else "follow", keys["track"], [each.value for each in Track])
     spans = {name: number(findings, f"follow {name}", keys[name], *RANGES[name]) for name in RANGES if name in keys}
     include, exclude = (_patterns(findings, f"follow {name}", keys.get(name)) for name in ("include", "exclude"))
-    at_most = text(findings, "follow at_most", keys["at_most"], longest=128) if "at_most" in keys else ""
-    if at_most and not TAG.fullmatch(at_most):
-        findings.problem(keys["at_most"], f"follow at_most: {at_most!r} is invalid; expected a tag such as latest")
+    at_most = _moving_tag(findings, keys["at_most"]) if "at_most" in keys else ""
     together = text(findings, "follow set", keys["set"], longest=128) if "set" in keys else ""
     notify_only = keys["notify_only"].value if "notify_only" in keys else False
     if not isinstance(notify_only, bool):
@@ -86,8 +85,17 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
             findings.problem(keys[name], f"follow {name} selects versions: remove it, or track patch, minor or major")
     if track is None or len(findings.problems) > before:
         return None
-    block = FollowBlock(track=Track(track), include=include, exclude=exclude, at_most=at_most or "", set=together or "")
+    block = FollowBlock(track=Track(track), include=include, exclude=exclude, at_most=at_most, set=together or "")
     return replace(block, notify_only=notify_only is True, **{name: float(span or 0) for name, span in spans.items()})
+
+
+def _moving_tag(findings: Findings, node: Node) -> str:
+    if is_off(node.value):
+        return NO_CEILING
+    tag = text(findings, "follow at_most", node, longest=128) or ""
+    if tag and not TAG.fullmatch(tag):
+        findings.problem(node, f"follow at_most: {tag!r} is invalid; expected a tag such as latest, or off")
+    return tag
 
 
 def _patterns(findings: Findings, name: str, node: Node | None) -> tuple[str, ...]:

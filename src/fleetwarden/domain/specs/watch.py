@@ -62,7 +62,7 @@ class WatchBlock(Record):
     grace_s: float | None = None
     checks: tuple[SignalCheck, ...] = ()
     http: str = ""  # it may contain credentials, so no message or record quotes it
-    port: bool = True  # see `domain.rollouts.serving`
+    port: bool = True  # see `domain.watches.serving`
 
 
 def read_watch(findings: Findings, node: Node) -> WatchBlock | None:

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.image_versions import notes_of_source
+from fleetwarden.domain.image_versions import best_label, notes_of_source
 from fleetwarden.domain.images import Reference, RunningImage, parse_reference
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState, offer_key
@@ -40,10 +41,9 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
     assert block is not None
     running = "" if observed is None else observed.version or _version_of_mixture(observed)
 
-    def state(state: UpdateState, reason: str) -> Update:
-        return Update(
-            service=service.name, group=service.group, track=block.track, state=state, running=running, reason=reason
-        )
+    def state(state: UpdateState, reason: str, verb: Verb | None = None) -> Update:
+        update = Update(service=service.name, group=service.group, track=block.track, running=running)
+        return update.in_state(state, reason, verb=verb, ref=running)
 
     if observed is None or (observed.status is ServiceStatus.UNKNOWN and not running):
         return state(UpdateState.WAITING, "it cannot be observed now")
@@ -64,10 +64,8 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
     if observed.presence is not Presence.STARTED or not observed.ready:
         return state(UpdateState.HELD, "it has no ready replica")
     if image.unproven:
-        unknown = state(
-            UpdateState.HELD, "the digest of its image is unknown, as on another node: deploy it once to pin one"
-        )
-        return replace(unknown, command=f"fleetwarden deploy {service.name} {running} --reason …")
+        reason = "the digest of its image is unknown, as on another node: deploy it once to pin one"
+        return state(UpdateState.HELD, reason, Verb.DEPLOY)
     return state(UpdateState.ERROR, "its image was built or loaded locally, so it is never replaced from a registry")
 
 
@@ -107,21 +105,22 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
     interval = int(follower.block.interval_s * SECOND)
     if repository is None or offer is None or now > repository.checked_at + interval + POLL_SLACK:
         return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
+    current = replace(update, reason=offer.note, passed_over=offer.passed_over)
     if not offer.digest or offer.digest in follower.image.digests:
-        return replace(update, reason=offer.note), None
+        return current, None
     published = (
         [repository.published.get(each) for each in follower.image.digests] if follower.image.unproven else [True]
     )
     if (image := repository.images.get(offer.digest)) is None or (None in published and not any(published)):
         return replace(update, state=UpdateState.WAITING, reason="its registry is being asked"), None
     if same_image(image, follower.image.digests, follower, repository):
-        return replace(update, reason=offer.note), None
+        return current, None
     update = replace(
         update,
         state=UpdateState.AVAILABLE,
         reason=offer.note,
         available=reference.pinned(offer.tag, offer.digest),
-        version_label=image.version,
+        version_label=best_label(image.version, image.variable),
         source_label=image.source,
         available_label=image.label,
         notes=follower.block.notes or notes_of_source(image.source),
@@ -129,8 +128,7 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
     )
     if not any(published):
         reason = "the registry does not have its running image, which was built or loaded locally, or deleted there"
-        command = f"fleetwarden deploy {service.name} {update.available} --reason …"
-        return replace(update, state=UpdateState.HELD, reason=reason, command=command), image
+        return update.in_state(UpdateState.HELD, reason, verb=Verb.DEPLOY_UPDATE), image
     if missing := [platform for platform in follower.image.platforms if not image.manifest_for(platform)]:
         reason = f"it has no image for {', '.join(missing)}, only for {', '.join(image.platforms) or 'no platform'}"
         return replace(update, state=UpdateState.HELD, reason=reason), image

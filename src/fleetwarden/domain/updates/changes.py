@@ -6,14 +6,23 @@ from collections.abc import Iterable
 from enum import StrEnum, auto
 from itertools import pairwise
 
+from fleetwarden.domain.image_versions import is_lower
 from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.names import Names, names_of
-from fleetwarden.domain.rollouts.releases import FailureCause, History, Release
+from fleetwarden.domain.releases.history import FailureCause, History, Release
+from fleetwarden.domain.releases.names import Names, names_of, version_number
 from fleetwarden.domain.updates.model import Update
 
-__all__ = ["Result", "VersionChange", "available_change", "recent_deploys", "version_change"]
+__all__ = [
+    "Result",
+    "VersionChange",
+    "available_change",
+    "is_downgrade",
+    "recent_deploys",
+    "result_of",
+    "version_change",
+]
 
 
 class Result(StrEnum):
@@ -22,6 +31,7 @@ class Result(StrEnum):
     ROLLING_OUT = auto()
     WATCHING = auto()
     UPDATED = auto()
+    ALERTING = auto()  # an alert has kept it from passing its watch
     FAILED = auto()  # and it still runs
     UNDONE = auto()  # it failed, and no longer runs
     UNDONE_IN_PART = auto()  # likewise, but it may have changed data that had no copy
@@ -40,7 +50,15 @@ class VersionChange(Record):
     @property
     def text(self) -> str:
         """Return "1.25.4 → 1.25.5", or only the new version if the earlier one is unknown or the same."""
-        return self.after if self.before in ("", self.after) else f"{self.before} → {self.after}"
+        if self.before in ("", self.after):
+            return self.after
+        return f"{self.before} → {self.after}" + " (a downgrade)" * is_lower(self.after, self.before)
+
+
+def is_downgrade(update: Update) -> bool:
+    """Whether the available image has a lower version than the running one, as when a tag has moved back."""
+    available = version_number(update.available, update.available_label)
+    return is_lower(available, version_number(update.running, update.running_label))
 
 
 def version_change(history: History, release: Release, update: Update | None) -> VersionChange:
@@ -86,17 +104,18 @@ def _result_of(release: Release) -> Result:
         return Result.HALTED
     if release.phase in (Phase.ROLLED_BACK, Phase.FAILED) or release.recalled:
         return Result.ROLLED_BACK
-    return Result.UPDATED
+    return Result.ALERTING if release.phase is Phase.UNVERIFIED and release.alert else Result.UPDATED
+
+
+def result_of(history: History, release: Release) -> Result:
+    """Return the result of a release, which a rollback may also have taken back after its watch had ended."""
+    result = _result_of(release)
+    taken_back = any(later.is_rollback and each is release for later, each in pairwise(history.effective))
+    return Result.ROLLED_BACK if taken_back and result in (Result.UPDATED, Result.ALERTING) else result
 
 
 def recent_deploys(histories: Iterable[History], most: int) -> list[tuple[History, Release, Result]]:
     """Return the newest deploys of these services, newest first, each with its result."""
-    found = []
-    for history in histories:
-        taken_back = {each.number for later, each in pairwise(history.effective) if later.is_rollback}
-        for release in (each for each in history.releases if each.is_deploy):
-            result = _result_of(release)
-            if result is Result.UPDATED and release.number in taken_back:  # after its watch had passed
-                result = Result.ROLLED_BACK
-            found.append((history, release, result))
-    return sorted(found, key=lambda each: (-each[1].at, each[0].service))[:most]
+    deploys = [(history, each) for history in histories for each in history.releases if each.is_deploy]
+    deploys.sort(key=lambda each: (-each[1].at, each[0].service))
+    return [(history, release, result_of(history, release)) for history, release in deploys[:most]]

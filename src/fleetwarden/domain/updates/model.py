@@ -9,12 +9,13 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.image_versions import best_label
+from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
 __all__ = [
-    "RETRY",
     "VERSION_LABEL",
+    "Ceiling",
     "Choice",
     "Image",
     "Offer",
@@ -23,11 +24,11 @@ __all__ = [
     "UpdateState",
     "offer_key",
     "with_known_images",
+    "with_urgency",
 ]
 
 VERSION_LABEL = "version_label"  # in the evidence of an update's request: the label of its image
 LABELS_MAX = 20
-RETRY = "fleetwarden updates check"  # the command of an update whose attempt has changed nothing
 
 
 class Image(Record):
@@ -76,6 +77,14 @@ def offer_key(tag: str, block: FollowBlock) -> str:
     return " ".join([block.track, tag, *(f"{name}={value}" for name, value in limits.items() if value)])
 
 
+class Ceiling(Record):
+    """The version tag with the `digest` of a moving tag, or "". The search holds while `newest` is the newest tag."""
+
+    digest: str
+    newest: str
+    tag: str
+
+
 class Offer(Record):
     """The newest image for one running tag and track. `digest` is "" if that is the exact version that runs.
 
@@ -87,6 +96,8 @@ class Offer(Record):
     problem: str = ""
     note: str = ""
     strays: tuple[str, ...] = ()
+    passed_over: str = ""  # see `Update`
+    ceiling: Ceiling | None = None
 
 
 class Repository(Record):
@@ -130,9 +141,10 @@ class Choice(StrEnum):
 class Update(Record):
     """The state of one service. `available` is the pinned reference of the new image, or "".
 
-    `until` is when a wait ends, `approval` the one that it waits for, and `command` what a person can do.
+    `until` is when a wait ends, `approval` the one that it waits for, `verb` what a person can do, and
+    `command` the command for that.
     `verified` are the digests of the running image if that has passed the watch of a release that named only its tag.
-    `announced` is the last image of which people were notified. `labels` has the version label of each recent image.
+    `labels` has the version label of each recent image.
     """
 
     service: str
@@ -152,13 +164,28 @@ class Update(Record):
     reason: str = ""
     until: Micros | None = None
     approval: str = ""
+    verb: Verb | None = None
     command: str = ""
     verified: tuple[str, ...] = ()
-    announced: str = ""
     urgency: str = ""  # why it should not wait, if policy has delayed it
     choice: Choice | None = None  # its own, or that of a service that it moves with
     moves_with: tuple[str, ...] = ()  # the other services that take the available image together with it
     mislabelled: bool = False  # an invalid label keeps it from following
+    passed_over: str = ""  # identifies what its `reason` says that it will never take; each is announced once
+    last_known: Update | None = None  # in an error: its state before that, if an image was available then
+
+    def in_state(
+        self, state: UpdateState, reason: str, *, until: Micros | None = None, verb: Verb | None = None, ref: str = ""
+    ) -> Update:
+        """Return the update in this state. `verb` and `ref` name the next step, which is about its own service."""
+        command = "" if verb is None else command_of(verb, self.service, ref=ref)
+        return replace(self, state=state, reason=reason, until=until, verb=verb, command=command)
+
+
+def with_urgency(update: Update, before: Update | None) -> Update:
+    """Return the update with the urgency that its image has had, since an image that was urgent once stays so."""
+    is_same_image = before is not None and before.available == update.available
+    return replace(update, urgency=update.urgency or (before.urgency if before and is_same_image else ""))
 
 
 def with_known_images(update: Update, before: Update | None) -> Update:
@@ -171,4 +198,12 @@ def with_known_images(update: Update, before: Update | None) -> Update:
         if version and label and labels.setdefault(version, label) != label and label not in labels.values():
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}
-    return replace(update, labels={version: label for version, label in labels.items() if version in recent})
+    labels = {version: label for version, label in labels.items() if version in recent}
+    return replace(update, labels=labels, last_known=_last_known(update, before))
+
+
+def _last_known(update: Update, before: Update | None) -> Update | None:
+    """Keep what was available, skipped or failed in view while the registry cannot be asked. Nothing acts on it."""
+    if before is None or update.state is not UpdateState.ERROR or update.available or update.running != before.running:
+        return None
+    return replace(before, labels={}) if before.available else before.last_known

@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from fleetwarden.domain.images import Reference, abbreviated, parse_reference
-from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.domain.releases.history import History
 
 __all__ = ["pin_in_file"]
 
 
-def pin_in_file(named: str, running: Reference, history: History) -> str:
+def pin_in_file(named: str, running: Reference, available: str, history: History, shell_variable: str = "") -> str:
     """Return why an update is held because the service's files name the image `named`, or "".
 
-    Any version other than the running one, or one that the plane has updated from, is a person's choice.
+    A version is a person's choice unless it runs, is `available`, or is one that the plane has updated from.
+    `shell_variable` is the advice for a running tag that may have been given in the shell.
     """
     wanted = parse_reference(named)
-    earlier = filter(None, map(parse_reference, _updated_from(history)))
-    if wanted is None or any(_names(wanted, each) for each in (running, *earlier)):
+    others = filter(None, map(parse_reference, (available, *_updated_from(history))))
+    if wanted is None or any(_names(wanted, each) for each in (running, *others)):
         return ""
-    return (
-        f"its Compose file names {abbreviated(named)}, but it runs the tag {running.tag}: "
-        "apply the file with docker compose up -d, or change the file back"
-    )
+    advice = "apply the file with docker compose up -d, or change the file back"
+    if shell_variable:
+        advice = f"to keep that tag, {shell_variable}, since a variable in your shell is not kept"
+    return f"its Compose file names {abbreviated(named)}, but it runs the tag {running.tag}: {advice}"
 
 
 def _updated_from(history: History) -> list[str]:

@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from itertools import zip_longest
 
 from fleetwarden.domain.availability.judgement import Availability, judge
-from fleetwarden.domain.fleet import ObservedService
-from fleetwarden.domain.images import parse_reference
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.images import parse_reference, same_repository
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update
 
-__all__ = ["Target", "lagging", "left_behind", "may_be_job", "target_of"]
+__all__ = ["Target", "lagging", "left_behind", "may_be_job", "target_of", "updates_with"]
 
 _NUMBERS = re.compile(r"\d+(\.\d+)+|^v?\d+$")
 
@@ -26,6 +26,7 @@ class Target(Record):
     service: str
     version: tuple[int, ...]
     new: bool
+    is_rebuilt: bool = False  # its new image has the label of the old one, so that label may be a base image's
 
 
 def target_of(follower: Follower, update: Update, repository: Repository | None, *, ahead: bool) -> Target:
@@ -34,20 +35,40 @@ def target_of(follower: Follower, update: Update, repository: Repository | None,
     if follower.block.track is Track.DIGEST:
         offer = None if repository is None else repository.offers.get(follower.key)
         image = None if repository is None or offer is None else repository.images.get(offer.digest)
-        text = update.running_label if image is None else image.version
+        text = update.running_label if image is None else image.label
+    version, is_new = _numbers(text), ahead or bool(update.available)
+    keeps_label = follower.block.track is Track.DIGEST and version == _numbers(update.running_label)
+    return Target(
+        service=update.service, version=version, new=is_new, is_rebuilt=keeps_label and bool(update.available)
+    )
+
+
+def _numbers(text: str) -> tuple[int, ...]:
     found = _NUMBERS.search(text)
-    numbers = () if found is None else tuple(map(int, found[0].removeprefix("v").split(".")))
-    return Target(service=update.service, version=numbers, new=ahead or bool(update.available))
+    return () if found is None else tuple(map(int, found[0].removeprefix("v").split(".")))
 
 
 def lagging(targets: Sequence[Target]) -> str:
     """Which service the others wait for, or "". Without versions to compare, each needs a new image."""
     if all(each.version for each in targets):
+        if all(each.is_rebuilt for each in targets if each.new):
+            return _without_new_image(targets)
         newest = max(each.version for each in targets)
         version = ".".join(map(str, newest))
         behind = (each for each in targets if any(a != b for a, b in zip_longest(each.version, newest, fillvalue=0)))
         return next((f"{each.service} has no version {version} yet" for each in behind), "")
+    return _without_new_image(targets)
+
+
+def _without_new_image(targets: Sequence[Target]) -> str:
     return next((f"{each.service} has no new image yet" for each in targets if not each.new), "")
+
+
+def updates_with(service: Service, seen: ObservedService, other: Service, its: ObservedService) -> bool:
+    """Whether two followed services are members of one application, whichever versions they run."""
+    if service.follow and other.follow and service.follow.set and other.follow.set:
+        return service.follow.set == other.follow.set
+    return bool(seen.application) and seen.application == its.application and same_repository(seen.version, its.version)
 
 
 def may_be_job(observed: ObservedService) -> bool:

@@ -13,17 +13,22 @@ from typing import NamedTuple
 
 from fleetwarden.domain.specs.follow import Track
 
-__all__ = ["highest_releases", "is_above", "is_exact", "is_version", "left_out", "newest_tag"]
+__all__ = ["highest_releases", "is_above", "is_below", "is_exact", "is_version", "left_out", "newest_tag", "next_tag"]
 
 _PREFIX = re.compile(r"\D*")
 _VERSION = re.compile(r"(?P<numbers>\d+(?:\.\d+)*)(?P<suffix>(?:[-_.]?[A-Za-z]|[-_]).*)?")
 _PRERELEASE = re.compile(
     r"[-_.]?(?:(?:alpha|beta|rc|pre|preview|dev|snapshot|nightly)[-_.]?\d*|[ab]\d+)(?=$|-)", re.IGNORECASE
 )
+_LATE_PRERELEASE = re.compile(r"-(?:alpha|beta|rc)\.?\d*$", re.IGNORECASE)  # after the variant, as in 13.0.1-ubi-rc
 # These count builds of one version, unlike the numbers in -pg16 and -debian-12.
-_REBUILD = re.compile(r"(?:^-|(?<=-r)|(?<=-ls)|(?<=-k3s))(\d+)(?=$|-)")
-_HASH = re.compile(r"-(?=\d*[a-f])[0-9a-f]{7,}(?=$|-)")
+_REBUILD = re.compile(r"(?:^-|(?<=-r)|(?<=-ls)|(?<=-k3s)|(?<=^ubu))(\d+)(?=$|-)")
+# A short commit hash may happen to have no letter. A date has another length.
+_HASH = re.compile(r"-(?:(?=\d*[a-f])[0-9a-f]{7,}|\d{7}|\d{9})(?=$|-)")
 _COMMIT = re.compile(r"(?:^|[-_])(?=\d*[a-f])[0-9a-f]{7,}$")
+# A date may have a time, as in RELEASE.2025-04-22T22-12-26Z.
+_DATE = re.compile(r"(20\d\d)(-?)(0\d|1[0-2])\2([0-3]\d)(?:T(\d\d)-(\d\d)-(\d\d)Z)?(?P<suffix>[-_.].*)?")
+BUILD_NUMBER_MIN = 1_000  # a tag of one such number counts builds, and has no major versions
 _FIXED = {Track.PATCH: 2, Track.MINOR: 1, Track.MAJOR: 0}  # how many leading parts may not change
 
 
@@ -32,6 +37,7 @@ class _Version(NamedTuple):
     numbers: tuple[int, ...]
     released: bool
     rebuilds: tuple[int, ...]
+    is_date: bool  # it is a date, whose parts say nothing about compatibility
 
 
 def _prefix(tag: str) -> str:
@@ -43,14 +49,17 @@ def _prefix(tag: str) -> str:
 
 def _parse(tag: str) -> _Version | None:
     prefix = _prefix(tag)
-    found = _VERSION.fullmatch(tag[len(prefix) :])
-    if found is None or ("." not in found["numbers"] and _COMMIT.search(tag)):
+    if date := _DATE.fullmatch(tag[len(prefix) :]):
+        numbers, suffix = tuple(int(each) for each in date.group(1, 3, 4, 5, 6, 7) if each), date["suffix"] or ""
+        prefix += f"YYYY{date[2]}"  # so that it is compared only with dates of its form
+    elif (found := _VERSION.fullmatch(tag[len(prefix) :])) and ("." in found["numbers"] or not _COMMIT.search(tag)):
+        numbers, suffix = tuple(map(int, found["numbers"].split("."))), found["suffix"] or ""
+    else:
         return None
-    numbers, suffix = tuple(map(int, found["numbers"].split("."))), found["suffix"] or ""
-    early = _PRERELEASE.match(suffix)
-    variant = _HASH.sub("-#", suffix[early.end() :] if early else suffix)
+    early = _PRERELEASE.match(suffix) or _LATE_PRERELEASE.search(suffix)
+    variant = _HASH.sub("-#", suffix[: early.start()] + suffix[early.end() :] if early else suffix)
     shape = prefix, len(numbers), _REBUILD.sub("#", variant)
-    return _Version(shape, numbers, early is None, tuple(map(int, _REBUILD.findall(variant))))
+    return _Version(shape, numbers, early is None, tuple(map(int, _REBUILD.findall(variant))), date is not None)
 
 
 def is_version(tag: str) -> bool:
@@ -63,13 +72,13 @@ def is_exact(tag: str) -> bool:
 
 
 def newest_tag(current: str, tags: Iterable[str], track: Track, strays: Iterable[str] = ()) -> str:
-    """`current`, which must be a version, unless the track allows a higher one.
+    """Return the highest tag that the track allows, or `current`, which must be a version. Dates are on every track.
 
     `strays` are older than their numbers suggest, as from an earlier way of numbering. So are the others of their line.
     """
     base = _parse(current)
     assert base is not None
-    fixed, best, chosen = _FIXED[track], base, current
+    fixed, best, chosen = 0 if base.is_date else _FIXED[track], base, current
     lines = [_line(stray.numbers, base.numbers) for stray in filter(None, map(_parse, strays))]
     for tag in tags:
         version = _parse(tag)
@@ -81,14 +90,35 @@ def newest_tag(current: str, tags: Iterable[str], track: Track, strays: Iterable
     return chosen
 
 
+def next_tag(current: str, tags: Collection[str], track: Track, strays: Collection[str] = ()) -> str:
+    """Like `newest_tag`, but at most one major version ahead, since each may have to migrate the data in turn."""
+    base, newest = _parse(current), newest_tag(current, tags, track, strays)
+    assert base is not None
+    counts_builds = len(base.numbers) == 1 and base.numbers[0] >= BUILD_NUMBER_MIN
+    if base.is_date or counts_builds or _major(newest) <= base.numbers[0] + 1:
+        return newest
+    by_major: dict[int, list[str]] = {}
+    for tag in tags:
+        by_major.setdefault(_major(tag), []).append(tag)
+    higher = (by_major[each] for each in sorted(by_major) if each > base.numbers[0])
+    return next(tag for own in higher if (tag := newest_tag(current, own, track, strays)) != current)
+
+
+def _major(tag: str) -> int:
+    return -1 if (version := _parse(tag)) is None else version.numbers[0]
+
+
 def _line(numbers: tuple[int, ...], base: tuple[int, ...]) -> tuple[int, ...]:
     """The numbers up to the first that differs from the running version's."""
     same = next((place for place, pair in enumerate(zip(numbers, base, strict=True)) if pair[0] != pair[1]), len(base))
     return numbers[: same + 1]
 
 
-def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> str:
-    """For a service that its track offers nothing: a note on a higher version, or ""."""
+def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> tuple[str, str]:
+    """For a service that its track offers nothing: a note on a higher version, and that version's major number.
+
+    Both are "" if there is no such version.
+    """
     highest = newest_tag(current, tags, Track.MAJOR, strays)
     base = _parse(highest)
     assert base is not None
@@ -97,14 +127,18 @@ def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> str:
         has_peers |= each.shape == base.shape and tag != current
         if each.numbers >= base.numbers and tag > current:
             higher = max(higher, tag)
-        if each.released and each.shape != base.shape and base.numbers < each.numbers < (base.numbers[0] + 2,):
+        may_succeed = each.shape != base.shape and (highest == current or not each.shape[2])  # or it is another edition
+        if each.released and may_succeed and base.numbers < each.numbers < (base.numbers[0] + 2,):
             successor = max(successor, (not each.shape[2], each.numbers, tag))
     notes = [f"{highest} is outside its track"] if highest != current else []
-    if successor[2] and (base.shape[2].strip("-#") or base.shape[0].endswith("-")) and (has_peers or successor[0]):
-        notes.append(f"the variant of {current} seems to have ended: {successor[2]} is out without it")
+    is_variant = base.shape[2].strip("-#") or (base.shape[0].endswith("-") and not base.is_date)
+    if successor[2] and is_variant and (has_peers or successor[0]):
+        highest = successor[2]
+        notes.append(f"the variant of {current} seems to have ended: {highest} is out without it")
     elif higher and not has_peers:
-        notes.append(f"no other tag has the form of {current}, so {higher} is not followed")
-    return "; ".join(notes)
+        highest = higher
+        notes.append(f"no other tag has the form of {current}, so {highest} is not followed")
+    return "; ".join(notes), str(_major(highest)) if notes else ""
 
 
 def highest_releases(current: str, tags: Collection[str], count: int) -> Iterator[str]:
@@ -123,11 +157,20 @@ def highest_releases(current: str, tags: Collection[str], count: int) -> Iterato
 def is_above(tag: str, ceiling: str) -> bool:
     """Whether it may be. `1.2` may name a higher patch than `1.2.0`."""
     version, limit = _parse(tag), _parse(ceiling)
-    if version is None or limit is None:
+    if version is None or limit is None or version.is_date != limit.is_date:
         return False
     if len(version.numbers) < len(limit.numbers):
         return version.numbers >= limit.numbers[: len(version.numbers)]
     return version[1:] > limit[1:] if version.shape == limit.shape else version.numbers > limit.numbers
+
+
+def is_below(tag: str, other: str) -> bool:
+    """Whether it is for certain. `1.2.0` is not below `1.2`."""
+    version, limit = _parse(tag), _parse(other)
+    if version is None or limit is None:
+        return False
+    parts = min(len(version.numbers), len(limit.numbers))
+    return version.numbers[:parts] < limit.numbers[:parts]
 
 
 def _is_comparable(version: _Version, base: _Version) -> bool:

@@ -14,9 +14,21 @@ import msgspec
 
 from fleetwarden.domain.errors import Refused, StoreUnavailable
 from fleetwarden.domain.identifiers import canonical_json
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.store.sql.statements import Row
 
-__all__ = ["JSON_BYTES_MAX", "PROSE_BYTES_MAX", "TEXT_BYTES_MAX", "document", "plain_json", "prose", "reading", "text"]
+__all__ = [
+    "JSON_BYTES_MAX",
+    "PROSE_BYTES_MAX",
+    "TEXT_BYTES_MAX",
+    "document",
+    "plain_json",
+    "prose",
+    "reading",
+    "reason_in",
+    "reason_or_null",
+    "text",
+]
 
 TEXT_BYTES_MAX = 4 * 1024  # names, rules, reasons
 PROSE_BYTES_MAX = 64 * 1024  # fields that may quote program output: details, errors, notes, notices
@@ -24,6 +36,7 @@ JSON_BYTES_MAX = 256 * 1024
 
 R = TypeVar("R")
 _DECODE_ANY = msgspec.json.Decoder()
+_REASON = msgspec.json.Decoder(Reason)
 
 
 def text(field: str, value: str, limit: int = TEXT_BYTES_MAX) -> str:
@@ -53,6 +66,16 @@ def document(field: str, value: Any) -> str:
     if len(body) > JSON_BYTES_MAX:
         raise Refused(f"{field} is {len(body)} bytes of JSON, its limit is {JSON_BYTES_MAX}", code="too_large")
     return body.decode()
+
+
+def reason_or_null(field: str, reason: Reason | None) -> str | None:
+    """Encode an optional reason."""
+    return None if reason is None else document(field, reason)
+
+
+def reason_in(stored: str | None) -> Reason | None:
+    """Decode an optional reason."""
+    return None if stored is None else _REASON.decode(stored)
 
 
 def plain_json(stored: str) -> Any:

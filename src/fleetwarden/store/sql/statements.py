@@ -179,13 +179,14 @@ def one_of(column: sa.ColumnElement[str], *literals: str) -> sa.ColumnElement[bo
 class Listing:
     """Paginated, filtered listing of a table, newest first.
 
-    Unsupported filters are refused, never ignored. `since` is inclusive.
+    Unsupported filters are refused, never ignored. `since` is inclusive. `only` is a condition for every page.
     """
 
     LIMIT_MAX = 500
 
-    def __init__(self, table: sa.Table, *, at: str, **filters: str) -> None:
+    def __init__(self, table: sa.Table, *, at: str, only: sa.ColumnElement[bool] | None = None, **filters: str) -> None:
         self._table = table
+        self._only = only
         self._at = table.c[at]
         self._filters = filters
         self._statements: dict[frozenset[str], Statement] = {}
@@ -208,6 +209,8 @@ class Listing:
     def _select(self, used: frozenset[str]) -> sa.Select[Any]:
         table = self._table
         query = sa.select(*table.c).order_by(table.c.seq.desc()).limit(param("limit"))
+        if self._only is not None:
+            query = query.where(self._only)
         if "since" in used:
             query = query.where(self._at >= param("since"))
         if "before" in used:

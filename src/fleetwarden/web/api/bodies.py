@@ -27,7 +27,7 @@ __all__ = ["ClosedBody", "body_of", "documented", "form_of", "json_body", "parse
 
 DEPTH_MAX = 32
 WHOLE_MAX = 2**63 - 1
-FORM_FIELDS_MAX = 32
+FORM_FIELDS_MAX = 64
 FINDINGS_MAX = 20
 
 B = TypeVar("B", bound="ClosedBody")

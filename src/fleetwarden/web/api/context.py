@@ -15,6 +15,7 @@ from starlette.requests import Request
 
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.actions.approvals import ApprovalOperations
+from fleetwarden.app.actions.budgets import Budgets
 from fleetwarden.app.actions.proposals import ProposalOperations
 from fleetwarden.app.actions.rulings import RulingExplainer
 from fleetwarden.app.assembly.components import Components
@@ -24,6 +25,9 @@ from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
 from fleetwarden.app.autoscaling.signals import Signals
+from fleetwarden.app.console.activity import Activity
+from fleetwarden.app.console.releases import FleetReleases
+from fleetwarden.app.console.stories import Stories
 from fleetwarden.app.diagnostics.checks import Diagnosis
 from fleetwarden.app.events.operations import EventOperations
 from fleetwarden.app.fleet.explain import Explainer
@@ -34,6 +38,7 @@ from fleetwarden.app.fleet.plan import PlanOperations
 from fleetwarden.app.fleet.replicas import Replicas
 from fleetwarden.app.fleet.shutdown import FleetShutdown
 from fleetwarden.app.fleet.status import FleetViews
+from fleetwarden.app.fleet.strips import Strips
 from fleetwarden.app.fleet.trends import Trends
 from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
@@ -67,6 +72,11 @@ class ServedPlane(Protocol):
     explaining: Explainer
     rulings: RulingExplainer
     trends: Trends
+    strips: Strips
+    activity: Activity
+    stories: Stories
+    releases: FleetReleases
+    budgets: Budgets
     replicas: Replicas
     sessions: Sessions
     sso: SingleSignOn

@@ -29,6 +29,8 @@ __all__ = [
     "history_from",
     "history_parameters",
     "known_query",
+    "log_filter_from",
+    "log_parameters",
     "no_query",
     "page_from",
     "query_parameters",
@@ -153,6 +155,25 @@ def since_from(request: Request) -> Micros | None:
     """Parse the optional `since` parameter. Raises Malformed."""
     given = _known(request, ("since",))
     return _time(given["since"]) if "since" in given else None
+
+
+def log_filter_from(request: Request) -> tuple[str, Micros | None]:
+    """Parse the optional `contains` and `since` parameters. Raises Malformed."""
+    given = _known(request, ("contains", "since"))
+    contains = given.get("contains", "")
+    if len(contains) > TEXT_MAX or problem_of_text(contains):
+        raise _bad("contains", "is not valid text", f"at most {TEXT_MAX} characters")
+    return contains, _time(given["since"]) if "since" in given else None
+
+
+def log_parameters() -> dict[str, Any]:
+    """Return the OpenAPI parameters for `log_filter_from`."""
+    text = {"type": "string", "maxLength": TEXT_MAX, "pattern": TEXT_PATTERN}
+    description = "Only lines with this text, in any case."
+    contains = {"name": "contains", "in": "query", "required": False, "schema": text, "description": description}
+    return {
+        "parameters": [contains, *(each for each in query_parameters((), ())["parameters"] if each["name"] == "since")]
+    }
 
 
 def history_from(request: Request) -> tuple[Micros | None, int, str]:

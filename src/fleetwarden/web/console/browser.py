@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -16,7 +17,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation import labels, snapshots
 from fleetwarden.presentation.help_entries import entries_for
 from fleetwarden.web.api.context import plane_of, root_of
-from fleetwarden.web.console import formatting, records
+from fleetwarden.web.console import assets, components, formatting, log_lines, prose, records, rules, states
 
 __all__ = [
     "caller_of",
@@ -24,22 +25,53 @@ __all__ = [
     "own_page",
     "redirect",
     "render",
+    "render_error",
     "require_same_origin",
     "session_of",
     "set_cookie",
 ]
 
+
+class _Loader(jinja2.PackageLoader):
+    """Templates are indented for their readers, which a page need not carry."""
+
+    def get_source(self, environment: jinja2.Environment, template: str) -> tuple[str, str, Callable[[], bool] | None]:
+        source, path, is_current = super().get_source(environment, template)
+        return re.sub(r"(?m)^ +", "", source), path, is_current
+
+
 _TEMPLATES = jinja2.Environment(
-    loader=jinja2.PackageLoader("fleetwarden.web"),
+    loader=_Loader("fleetwarden.web"),
     autoescape=True,
     undefined=jinja2.StrictUndefined,
-    trim_blocks=True,
-    lstrip_blocks=True,
     auto_reload=False,
 )
-_TEMPLATES.globals |= {"fmt": formatting, "labels": labels, "copies": snapshots, "records": records, "names": {}}
-_TEMPLATES.globals["help_for"] = entries_for
+_TEMPLATES.globals |= {
+    "assets": assets,
+    "components": components,
+    "copies": snapshots,
+    "fmt": formatting,
+    "help_for": entries_for,
+    "labels": labels,
+    "log_lines": log_lines,
+    "policy_words": rules,
+    "prose": prose,
+    "records": records,
+    "states": states,
+}
+_WITHOUT_DATA: dict[str, object] = {  # the frame of a page whose reads have failed
+    "user": None,
+    "place": "",
+    "here": "",
+    "back": "/",
+    "waiting": 0,
+    "status": None,
+    "message": None,
+    "followed": None,
+    "names": {},
+}
 _PAGE = re.compile(r"(/|(/[\w%~-][\w.%~-]*)+)(\?[\w.%~+=&-]*)?", re.ASCII)
+_DIRECTION_CONTROL = re.compile(r"[\u202a-\u202e\u2066-\u2069]")  # in users' text, these could reverse what follows
 _BELOW_ROOT = "_path"  # ends the name of a cookie that is limited to the public path
 
 
@@ -48,7 +80,12 @@ def render(request: Request, template: str, status: int = 200, /, **shown: Any) 
     if template == "login.html":
         shown |= {"provider": plane.sso.provider_name, "public_url": plane.public_url.rstrip("/")}
     page = _TEMPLATES.get_template(template).render(root=root_of(plane), **shown)
-    return Response(page, status, media_type="text/html")
+    return Response(_DIRECTION_CONTROL.sub("�", page), status, media_type="text/html")
+
+
+def render_error(request: Request, status: int, refusal: str, **account: Any) -> Response:
+    """An error with the navigation. It needs no store."""
+    return render(request, "refused.html", status, **_WITHOUT_DATA | account, refusal=refusal, http_status=status)
 
 
 def own_page(page: str) -> str:

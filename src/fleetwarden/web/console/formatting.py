@@ -3,96 +3,189 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from datetime import datetime
-from typing import Any
-
-from markupsafe import Markup
+from collections.abc import Mapping, Sequence
+from datetime import date, datetime, tzinfo
+from itertools import groupby
+from typing import Any, TypeVar
 
 from fleetwarden.app.responses import core
+from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.images import with_image_id
-from fleetwarden.domain.rollouts.names import Names, short
-from fleetwarden.domain.rollouts.revisions import known_from
+from fleetwarden.domain.releases.names import short
+from fleetwarden.domain.releases.revisions import known_from
+from fleetwarden.domain.sentences import listed
 from fleetwarden.presentation import times
 from fleetwarden.presentation.labels import (
     acting_on,
-    actor,
     amount,
     asked_for,
     counted,
     done_words,
+    impact_in,
     quorums,
-    requester,
     running_versions,
     state_counts,
-    state_of,
-    status_word,
 )
 from fleetwarden.presentation.times import spelled
+from fleetwarden.web.console.prose import megabytes
 
 __all__ = [
-    "RECORD_TOPICS",
+    "actor",
     "ago",
-    "approval_facts",
+    "approvers_needed",
     "between",
-    "budget",
+    "by_day",
     "change",
-    "clock_time",
-    "freeze_in_words",
+    "circumstances",
+    "doing",
+    "essentials",
+    "is_manual",
     "is_web_address",
     "last_action",
-    "linked",
     "load_in_words",
-    "megabytes",
-    "outcome_in_words",
+    "override_in_words",
     "policy_approvers",
     "policy_reason",
-    "ready",
-    "seen_in_words",
-    "service_state",
+    "rollout_in_words",
     "short",
-    "state_label",
     "status_facts",
+    "stops",
     "target_version",
-    "tone",
+    "title_of",
     "versions",
+    "votes",
+    "who",
 ]
 
 Item = Mapping[str, Any]
-STOPPED = "stopped, as declared"
-STOPPED_OUTSIDE = "stopped outside fleetwarden"
-RECORD_TOPICS = {
-    "A": "approvals", "C": "foreign", "D": "decisions", "E": "events", "I": "intents", "N": "journal",
-    "Q": "quarantines", "V": "watches", "X": "actions",
-}  # fmt: skip
-_MARKED = re.compile(
-    rf"(?<![\w-])(?P<id>(?:INC|[{''.join(RECORD_TOPICS)}])-[0-9]{{1,18}})(?![\w-])|{times.STAMP.pattern}"
-    r"|`(?P<code>[^`\n]+)`|(?<![\w.,])(?P<seconds>[0-9]{3,9}) s\b"
-    r"|(?<![\w.,])(?P<bytes>[0-9]{1,3}(?:,[0-9]{3}){2,5}|[0-9]{7,18}|[0-9](?:\.[0-9]+)?e\+[01][0-9]) bytes\b"
-)
-_TONES = {
-    **dict.fromkeys(("up", "succeeded", "success", "allow", "allow_notify", "auto", "auto_notify", "resolved"), "good"),
-    **dict.fromkeys(
-        ("down", "failed", "deny", "forbidden", "critical", "error", "firing", "open", "failed_afterwards"), "bad"
-    ),
-    **dict.fromkeys(("degraded", "unknown", "starting", "recovery_pending", "unobserved", "held", "warning"), "warn"),
-    **dict.fromkeys(("queue_approval", "approval_required", "pending", "frozen"), "warn"),
-    **dict.fromkeys(("progressing", "paused", "watching", "unverified", "verifying", "recovering", "running"), "warn"),
+T = TypeVar("T")
+_VERBS: Mapping[str, Mapping[str, str]] = {
+    Kind.RESTART: {"": "Restart", "doing": "Restarting", "done": "Restarted"},
+    Kind.SCALE: {"": "Scale", "doing": "Scaling", "done": "Scaled"},
+    Kind.START: {"": "Start", "doing": "Starting", "done": "Started"},
+    Kind.STOP: {"": "Stop", "doing": "Stopping", "done": "Stopped"},
+    Kind.DEPLOY: {"": "Deploy", "doing": "Deploying", "done": "Deployed"},
+    Kind.ROLLBACK: {"": "Roll back", "doing": "Rolling back", "done": "Rolled back"},
 }
-_OUTCOMES = {
-    "prepared": "about to begin",
-    "running": "running",
-    "recovery_pending": "outcome unknown",
-    "succeeded": "done",
-    "failed": "failed",
-    "simulated": "nothing was changed",
-    "abandoned": "never started",
+_CONTROLLERS: Mapping[str, str] = {
+    Source.RECONCILER: "Automatic repair",
+    Source.AUTOSCALER: "Autoscaling",
+    Source.PLAYBOOK: "A playbook",
+    Source.DEPLOY_WATCH: "Automatic rollback",
+    Source.FOLLOW: "Automatic update",
 }
 
 
-def clock_time(at: str) -> Markup:
-    """A time in UTC, which `times.js` rewrites in the reader's zone."""
-    return Markup('<time datetime="{}" data-clock>{} {} UTC</time>').format(at, at[:10], at[11:19])
+def title_of(request: Item, form: str = "") -> str:
+    """Name a request, as in `Restart replica 1 of web`. The form "doing" or "done" changes its verb."""
+    kind, target, params = request["kind"], request["target"], request["params"]
+    if kind not in _VERBS:
+        return asked_for(request)
+    words = [_VERBS[kind]["" if request.get("dry_run") else form]]
+    words.append(target if params.get("replica") is None else f"replica {params['replica']} of {target}")
+    if kind == Kind.SCALE and "replicas" in params:
+        words.append(f"to {params['replicas']}")
+    elif params.get("version") and kind in (Kind.DEPLOY, Kind.ROLLBACK):
+        words.append(f"to {target_version(params)}" if kind == Kind.ROLLBACK else target_version(params))
+    return " ".join(words) + (" (dry run)" if request.get("dry_run") else "")
+
+
+def doing(kind: str) -> str:
+    return _VERBS[kind]["doing"] if kind in _VERBS else f"Running {kind}"
+
+
+def is_manual(request: Item) -> bool:
+    return request["source"] in (Source.OPERATOR, Source.API)
+
+
+def actor(name: str) -> str:
+    """A person's name, or a controller's in words."""
+    return _CONTROLLERS.get(name, name)
+
+
+def who(request: Item) -> str:
+    """The person or the controller that has made a request."""
+    if is_manual(request):
+        return str(request["requested_by"])
+    is_repair = request["source"] != Source.RECONCILER or request["kind"] == Kind.RESTART
+    return actor(request["source"]) if is_repair else "The declared state"
+
+
+def stops(request: Item) -> bool:
+    return bool(request["kind"] == Kind.STOP or request["params"].get("replicas") == 0)
+
+
+def essentials(request: Item) -> list[tuple[str, str]]:
+    """The facts that decide a request, each with its term."""
+    evidence, is_deploy = request["evidence"], request["kind"] == Kind.DEPLOY
+    impact = evidence["impact"] if isinstance(evidence.get("impact"), Mapping) else {}
+    members = evidence.get("application", {}).get("members", ()) if is_deploy else ()
+    is_outage = is_deploy and impact.get("fewest_ready") == 0 and evidence.get("ready")
+    facts = {
+        "Change": change(request),
+        "With": ", ".join(each["name"] for each in members if each["name"] != request["target"]),
+        "Impact": "" if is_deploy else impact_in(evidence),
+        "Outage": "no replica stays ready during the deploy" if is_outage else "",
+        "Data": impact.get("data"),
+        "Lasts": impact.get("lasts"),
+        "Risk": evidence.get("approval") or (is_deploy and evidence.get("unconfirmed")),
+    }
+    return [(term, str(text)) for term, text in facts.items() if text]
+
+
+def circumstances(request: Item, dependants: Sequence[str]) -> list[tuple[str, str]]:
+    """The further facts of a request, for the page that shows only requests."""
+    evidence = request["evidence"]
+    facts = {
+        "Impact": impact_in(evidence) if request["kind"] == Kind.DEPLOY else "",
+        "Dependants": f"{listed(dependants)} depend{'' if dependants[1:] else 's'} on it" if dependants else "",
+        "Now": "" if evidence.get("status") == "up" else seen_in_words(evidence),
+    }
+    return [(term, text) for term, text in facts.items() if text]
+
+
+def votes(approval: Item) -> list[tuple[str, str]]:
+    """The quorum and the votes so far, unless any one approver decides."""
+    needed = approval["needed"]
+    is_usual = needed["count"] == 1 and not (needed.get("also") or needed["nobody"] or approval["votes"])
+    return [] if is_usual else [("Votes", approvers_needed(approval))]
+
+
+def approvers_needed(approval: Item) -> str:
+    if approval["needed"]["nobody"]:
+        return "nobody can grant it: the policy names no team, or its rules have none in common"
+    needs = quorums(approval, lambda count, teams: counted(count, "approver") + (f" of team {teams}" if teams else ""))
+    voters = [vote["by"] for vote in approval["votes"] if vote["decision"] == "approved"]
+    return f"It {needs}" + (f"; approved by {listed(voters)}" if voters else "")
+
+
+def override_in_words(override: Item) -> str:
+    if override["state"] == "stopped":
+        return f"Stopped by {override['by']}"
+    if override["replicas"] is None:
+        return f"Started by {override['by']}"
+    return f"Set to {counted(override['replicas'], 'replica')} by {override['by']}"
+
+
+def rollout_in_words(rollout: Item) -> str:
+    count = f"{rollout['updated']} of {rollout['total']} updated; " if rollout["total"] else ""
+    return f"{count}{rollout['message']}" + (f"; it ends at {rollout['until']}" if rollout["until"] else "")
+
+
+def by_day(rows: Sequence[tuple[str, T]], now: str, zone: tzinfo) -> list[tuple[str, list[tuple[str, T]]]]:
+    """Group rows that begin with their time under the names of their days in that zone."""
+
+    def day_of(at: str) -> date:
+        return datetime.fromisoformat(at).astimezone(zone).date()
+
+    ordered = sorted(rows, key=lambda row: row[0], reverse=True)
+    return [(_day_name(day, day_of(now)), list(own)) for day, own in groupby(ordered, lambda row: day_of(row[0]))]
+
+
+def _day_name(day: date, today: date) -> str:
+    if (recent := {0: "Today", 1: "Yesterday"}.get((today - day).days)) is not None:
+        return recent
+    return f"{day:%A}, {day.day} {day:%B}" + (f" {day.year}" if day.year != today.year else "")
 
 
 def _age_s(at: str, now: str) -> float:
@@ -134,13 +227,6 @@ def _frozen(status: core.Status) -> str:
     return f"FROZEN in part: {', '.join(parts)}" if parts else "nothing frozen"
 
 
-def freeze_in_words(freeze: core.Freeze, now: str) -> str:
-    """Describe a freeze's owner, reason and expiry."""
-    until = f"until {freeze['until']}" if freeze["until"] else "until it is lifted"
-    reason = f": {freeze['reason']}" if freeze["reason"] else ""
-    return f"frozen by {freeze['owner']} {ago(freeze['at'] or now, now)}, {until}{reason}"
-
-
 def load_in_words(signal: Item) -> str:
     """Format a signal and its target, such as `jobs_waiting 154 jobs, target 50 a replica`, or why it has no value."""
     number, unit = (megabytes, "") if signal.get("unit") == "bytes" else (amount, signal.get("unit") or "")
@@ -153,28 +239,6 @@ def load_in_words(signal: Item) -> str:
 
 def target_version(params: Mapping[str, object]) -> str:
     return with_image_id(str(params["version"]), str(params.get("definition", "")))
-
-
-def service_state(service: core.Service) -> str:
-    """Format the observed status, adding the desired state if that is not running."""
-    wanted = service["desired"]["state"]
-    held = any((each["field"], each["state"]) == ("state", "held") for each in service.get("foreign", ()))
-    if wanted == "stopped" and not held:
-        return STOPPED if state_of(service) == "stopped" else f"{service['status']}, declared stopped"
-    if state_of(service) == "degraded" and not service["ready"]:
-        return "not ready"
-    return STOPPED_OUTSIDE if state_of(service) == "stopped" else str(service["status"])
-
-
-def ready(service: core.Service) -> str:
-    """Format ready and desired replicas as `2/3`, or `?/3` if unobserved."""
-    wanted = service["desired"]["replicas"] if service["desired"]["state"] == "running" else 0
-    return f"{service['ready'] if service['observed'] else '?'}/{wanted}"
-
-
-def outcome_in_words(action: core.Action) -> str:
-    """Format an action's state: `done`, `failed`, `outcome unknown`, `running`, …"""
-    return _OUTCOMES[action["state"]]
 
 
 def seen_in_words(evidence: Item) -> str:
@@ -204,13 +268,6 @@ def last_action(service: core.Service) -> str:
     return f"{done_words(ended, counts=counts)}{',' if counts else ''} {ago(ended['at'], now)}"
 
 
-def _needs(approval: core.Approval) -> str:
-    needed = approval["needed"]
-    if needed["nobody"]:
-        return "nobody can grant it: the policy names no team, or its rules have none in common"
-    return quorums(approval, lambda count, teams: counted(count, "approver") + (f" of team {teams}" if teams else ""))
-
-
 def policy_approvers(numbers: Item) -> str:
     """The quorums that a decision's rules set, or ""."""
     first = numbers.get("approvers")
@@ -221,58 +278,12 @@ def policy_approvers(numbers: Item) -> str:
     return " and ".join(texts)
 
 
-def approval_facts(approval: core.Approval, now: str) -> list[str]:
-    """Describe an approval's requester, expiry and quorum."""
-    facts = [
-        f"requested by {actor(requester(approval))} {ago(approval['at'], now)}",
-        f"expires {ago(approval['expires_at'], now)}",
-        _needs(approval),
-    ]
-    if approval["votes"]:
-        facts.append("votes so far: " + ", ".join(f"{vote['by']} {vote['decision']}" for vote in approval["votes"]))
-    return facts
-
-
 def is_web_address(text: str) -> bool:
     return re.fullmatch(r"https?://[^\s@]+", text) is not None
 
 
-def linked(text: object, root: str | None = "", names: Names | None = None) -> Markup:
-    """Escaped text with times for the reader's zone, and long durations and sizes in larger units.
-
-    Record ids link to their pages below `root`, unless it is None.
-    """
-    parts, end, text = [], 0, short(str(text), names or {})
-    for found in _MARKED.finditer(text):
-        parts += [text[end : found.start()], _marked(found, root)]
-        end = found.end()
-    return Markup().join([*parts, text[end:]])
-
-
-def _marked(found: re.Match[str], root: str | None) -> str:
-    if found["id"]:
-        if root is None:
-            return found[0]
-        topic = "incidents" if found["id"].startswith("INC") else "records"
-        return Markup('<a href="{0}/{1}/{2}">{2}</a>').format(root, topic, found["id"])
-    if found["date"]:
-        return clock_time(stamp) if times.parsed(stamp := f"{found['date']}T{found['time']}Z") else found[0]
-    if found["code"]:
-        return Markup("<code>{}</code>").format(found["code"])
-    return spelled(int(found["seconds"])) if found["seconds"] else megabytes(float(found["bytes"].replace(",", "")))
-
-
-def megabytes(size_bytes: float) -> str:
-    return f"{size_bytes / 1e6:,.{0 if size_bytes >= 1e7 else 1}f} MB"
-
-
 def versions(service: core.Service) -> str:
     return running_versions(service, short)
-
-
-def tone(state: str) -> str:
-    """The CSS class of a state, verdict, tier or severity."""
-    return _TONES.get(state, "quiet")
 
 
 def change(request: Item) -> str:
@@ -301,25 +312,11 @@ def change(request: Item) -> str:
         )
     if "replicas" in params or request["kind"] == "stop_service":
         return f"{before.get('total', '?')} → {params.get('replicas', 0)} replicas"
-    return "count and version stay as they are" if request["kind"] == "restart_service" else ""
+    return ""
 
 
 def policy_reason(reason: str, request: Item) -> str:
     """Return the reason of a policy's verdict without the risk, which the same page shows in a line of its own."""
     evidence = request["evidence"]
     risk = evidence.get("approval") or (request["kind"] == "deploy_service" and evidence.get("unconfirmed"))
-    return (reason.replace(f": {risk}", "") if risk else reason).removesuffix(": approve or reject it")
-
-
-def budget(numbers: Item) -> str:
-    """The use of the rate limit and the blast radius at the time of a decision."""
-    limits = ((numbers.get("rate"), "used", "used"), (numbers.get("blast"), "targets", "targets"))
-    return "; ".join(
-        f"{limit[key]} of {limit['max']} {noun} in {spelled(limit['window_s'])}" for limit, key, noun in limits if limit
-    )
-
-
-def state_label(state: str) -> str:
-    if state == "queue_approval":  # a past verdict: its approval may have ended since
-        return "approval required"
-    return _OUTCOMES.get(state) or status_word(state).replace("_", " ")
+    return reason.replace(f": {risk}", "") if risk else reason

@@ -1,12 +1,9 @@
-"""Server-sent events that make an open page reload its content, and the scripts and styles of the console."""
+"""Server-sent events that make an open page reload its content."""
 
 from __future__ import annotations
 
 import contextlib
-import re
 from collections.abc import AsyncIterator, Callable
-from functools import cache
-from importlib.resources import files
 
 import anyio.to_thread
 from fastapi import APIRouter, Request, Response
@@ -14,7 +11,7 @@ from fastapi.responses import StreamingResponse
 from starlette.concurrency import run_in_threadpool
 
 from fleetwarden.app.auth.identity import Unauthenticated
-from fleetwarden.domain.errors import FleetError, NotFound
+from fleetwarden.domain.errors import FleetError
 from fleetwarden.ports.stores import Page
 from fleetwarden.web.api.context import plane_of
 from fleetwarden.web.console.browser import caller_of, session_of
@@ -24,14 +21,6 @@ __all__ = ["Streams", "router"]
 POLL_S = 0.5
 POLLS = 6  # a stream is short, so that it never delays a shutdown; the browser reconnects
 STREAMS_MAX = 64
-_STATIC = files("fleetwarden.web") / "static"
-_BUNDLES = {
-    "page.css": ("page.css",),
-    "chart.css": ("vendor/uPlot.min.css",),
-    "page.js": ("vendor/idiomorph.min.js", "times.js", "steady.js", "page.js"),
-    "chart.js": ("vendor/uPlot.iife.min.js", "chart.js"),
-}
-_UNSERVED = re.compile(rb"^ *(// .*|/\* .*\*/)?\n|^ +", re.MULTILINE)  # comment lines and indentation
 router = APIRouter(include_in_schema=False)
 
 
@@ -71,16 +60,3 @@ async def changes(request: Request) -> Response:
 
     stream = request.app.state.streams.events(newest, await run_in_threadpool(newest))
     return StreamingResponse(stream, media_type="text/event-stream", headers={"X-Accel-Buffering": "no"})
-
-
-@cache
-def _bundle(name: str) -> bytes:
-    parts = {part: _STATIC.joinpath(part).read_bytes() for part in _BUNDLES[name]}
-    return b"\n".join(text if part.startswith("vendor/") else _UNSERVED.sub(b"", text) for part, text in parts.items())
-
-
-@router.get("/static/{name}")
-def static(name: str) -> Response:
-    if name not in _BUNDLES:
-        raise NotFound("no such file")
-    return Response(_bundle(name), media_type="text/css" if name.endswith(".css") else "text/javascript")

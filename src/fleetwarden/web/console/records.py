@@ -2,142 +2,113 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from fleetwarden.app.responses.overrides import Entry
-from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.incidents.wording import action_phrase
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.presentation.labels import act, asked_for
-from fleetwarden.presentation.times import spelled
+from fleetwarden.domain.releases.history import EXTERNAL
+from fleetwarden.presentation.labels import act
+from fleetwarden.web.console import formatting
+from fleetwarden.web.console.components import USUAL_REASON, Badge
+from fleetwarden.web.console.states import badge_of, outcome
 
-__all__ = ["Event", "Summary", "fields", "history", "rule_terms", "summary", "value_text"]
+__all__ = ["Row", "fields", "row_of", "value_text"]
 
 Item = Mapping[str, Any]
-_IN_HEADING = frozenset({"id", "job_id", "short_id", "state", "status", "verdict", "watch"})
-_TECHNICAL = frozenset({
-    "at", "digest", "evidence", "fence", "fingerprint", "grace_until", "horizon_at", "intent_id", "key", "kind",
-    "numbers", "ok", "policy_digest", "poll_s", "prepared_at", "probes", "request_digest", "service", "usable",
-})  # fmt: skip
+_REPEATED = frozenset({"job_id", "short_id", "action_id", "service"})
 _LABELS = {"looks": "Checks", "healthy": "Checks passed", "url": "URL", "params": "Parameters", "stands": "Active"}
+_JOURNAL_ICONS = {"freeze": "snowflake", "override": "pin", "foreign_change": "pencil", "approval": "hand"}
 
 
-class Summary(NamedTuple):
-    """A record in one table row."""
+class Row(NamedTuple):
+    """A record in one line: what happened, who did it, and how it ended. `quote` is a person's own text."""
 
     title: str
-    state: str
-    detail: str
-
-
-class Event(NamedTuple):
-    """A row of a service's history. `page` is the path of its record."""
-
-    at: str
-    by: str
-    summary: Summary
+    badge: Badge
     page: str
+    by: str = ""
+    detail: str = ""
+    quote: str = ""
 
 
-def summary(topic: str, record: Item) -> Summary:
-    """Summarise a record of any list."""
-    title, state, detail = topic.removesuffix("s"), record.get("state", ""), record.get("reason", "")
+def row_of(topic: str, record: Item) -> Row:
+    """Summarise a record of any list. An action may have the additions of `app.console.activity`."""
+    page = f"/records/{record.get('short_id', record['id'])}"
+    if topic in ("actions", "approvals", "decisions"):
+        return _of_request(topic, record, page)
     match topic:
-        case "actions":
-            title, (state, detail) = asked_for(record), _outcome(record)
-        case "decisions":
-            title, state = asked_for(record), record["verdict"]
-        case "approvals":
-            votes = [f"approved by {vote['by']}" for vote in record["votes"] if vote["decision"] == "approved"]
-            title, state = asked_for(record), record["status"]  # the note names who rejected it
-            detail = "; ".join(filter(None, [*votes, record["note"]])) or record["request_reason"] or detail
+        case "incidents":
+            page = f"/incidents/{record['id']}"
+            return Row(f"Incident: {record['title']}", badge_of(record["state"]), page, detail=record["cause"])
         case "events":
+            state = "ended" if record["state"] == "firing" and not record["open"] else record["state"]
             actions = dict.fromkeys(step["action"] for step in record["remediation_log"] if "action" in step)
             remediation = " ".join([record["remediation_status"] or "", *actions]).strip()
-            title, state = record["summary"], "ended" if state == "firing" and not record["open"] else state
-            detail = " · ".join(filter(None, [record["severity"], record["source"], remediation]))
+            detail = " · ".join(filter(None, [record["target"] or record["subject"], record["severity"], remediation]))
+            return Row(f"Alert: {record['summary']}", badge_of(state), page, record["source"], detail)
         case "watches":
-            title = f"watch after {act(record['kind'])}"
-            detail = detail or _checks(record)
-        case "foreign":
-            title, detail = f"{record['field']} {record['before']} → {record['after']}", record["note"]
+            badge = (
+                Badge("info", "Being watched", "eye") if record["status"] == "running" else badge_of(record["status"])
+            )
+            if record["source"] == EXTERNAL:
+                return Row(f"Release of {record['target']}", badge, page, "Another tool", record["reason"])
+            return Row(
+                f"Watch of {record['target']} after its {act(record['kind'])}", badge, page, "", record["reason"]
+            )
+        case "journal" if record["kind"] == "configuration" and "digest" in record["detail"]:
+            return Row(f"A new version of {record['target']} is in force", Badge("quiet", "", "file"), page)
         case "journal":
-            title, state, detail = record["kind"], record["severity"], record["summary"]
-    return Summary(title, state, detail)
+            tone = "bad" if record["severity"] in ("error", "critical") else "quiet"
+            by = (
+                ""
+                if record["kind"] == "plane" or record["summary"].startswith(f"{record['actor']} ")
+                else formatting.actor(record["actor"])
+            )
+            return Row(record["summary"], Badge(tone, "", _JOURNAL_ICONS.get(record["kind"], "info")), page, by)
+    return _of_hold(topic, record, page)
 
 
-def _checks(watch: Item) -> str:
-    return f"{watch['healthy']} of {watch['looks']} checks passed" if watch["looks"] else ""
+def _of_request(topic: str, record: Item, page: str) -> Row:
+    by, reason = formatting.who(record), record["reason" if topic == "actions" else "request_reason"]
+    if topic == "actions":
+        watch = record["watch"]
+        badge = outcome(record, watch)
+        detail = watch["reason"] if watch and watch["status"] == "failed" else record["detail"] or record["note"]
+        detail = detail.partition("; ")[0] if badge.tone in ("bad", "warn") or record["state"] == "abandoned" else ""
+        if approvers := [name for name in record["approvers"] if name != by]:
+            by += f", approved by {' and '.join(approvers)}"
+    elif topic == "approvals":
+        badge, detail = badge_of(record["status"]), "" if record["status"] == "closed" else record["note"]
+    else:
+        badge, detail = badge_of(record["verdict"]), record["reason"].removeprefix("denied, ")
+    row = Row(formatting.title_of(record), badge, page, by, detail)
+    if not formatting.is_manual(record):
+        return row._replace(detail=detail or reason)
+    return row if reason == USUAL_REASON or reason.startswith("next step of INC-") else row._replace(quote=reason)
 
 
-def _outcome(action: Item) -> tuple[str, str]:
-    """An action's state and detail. One that was executed is only done once its watch has passed."""
-    watch, detail = action.get("watch"), action["detail"] or action["note"]
-    if watch is None or watch["status"] == "success":
-        return action["state"], detail
-    if watch["status"] == "running":
-        return "verifying", _checks(watch)
-    if watch["status"] == "failed":
-        return "failed_afterwards", watch["reason"]
-    if watch["status"] == "replaced":
-        return "unverified", "another action followed before it was verified"
-    return "unverified", watch["reason"]
+def _of_hold(topic: str, record: Item, page: str) -> Row:
+    match topic:
+        case "freezes":
+            badge = Badge("quiet", "Lifted" if record["lifted_at"] else "", "snowflake")
+            scope = f"{record['scope']} {record['value']}" if record["value"] else "the fleet"
+            return Row(f"Freeze of {scope}", badge, page, record["owner"], quote=record["reason"])
+        case "service_overrides":
+            badge = Badge("quiet", (record["ended_how"] or "").capitalize(), "pin")
+            return Row(f"Override of {record['target']}", badge, page, record["by"], quote=record["reason"])
+        case "foreign":
+            title = f"{record['target']}: {record['field']} {record['before']} → {record['after']}"
+            return Row(title, badge_of(record["state"]), page, record["writer"] or "", record["note"])
+        case "quarantines":
+            badge = Badge("warn", "Active", "ban") if record["stands"] else Badge("quiet", "Cleared")
+            return Row(f"Quarantine of {record['target']} {record['version']}", badge, page, detail=record["reason"])
+    title = f"Scaling recommendation for {record.get('target', '')}"
+    return Row(title, badge_of(record.get("state", "")), page, detail=record.get("reason", ""))
 
 
-def history(entries: Sequence[Entry], actions: Sequence[Item], incidents: Sequence[Item]) -> list[Event]:
-    """The history of a service, newest first. Records that only repeat an action or approval are left out."""
-    events, actors = [], {entry["id"]: entry["actor"] for entry in entries}
-    for action in actions:
-        state, detail = _outcome(action)
-        if action["kind"] == Kind.DEPLOY:  # its steps follow the cause, and its release shows them
-            detail = detail.partition("; ")[0]
-        title = _phrase(action) + (" (dry run)" if action["dry_run"] else "")
-        row = Summary(title, state, "" if state == "succeeded" else detail)
-        by = actors.get(action["id"]) or str(action["requested_by"])
-        events.append(Event(action["started_at"] or action["at"], by, row, f"/records/{action['id']}"))
-    for entry in entries:
-        record = entry["record"]
-        if entry["id"].startswith("N-"):  # its `what` is a journal topic, which may be "approval"
-            housekeeping = entry["what"] == "image" and record["severity"] == "info"
-            if entry["what"] == "approval" or housekeeping or _repeats(record["detail"]):
-                continue
-            row = Summary(record["summary"], "", "")
-        elif entry["what"] == "approval":
-            row = summary("approvals", record)._replace(title=f"{_phrase(record)} requested")
-        elif entry["what"] == "decision" and record["verdict"] == "deny":
-            row = summary("decisions", record)._replace(title=f"{_phrase(record)} requested")
-        else:
-            continue
-        events.append(Event(entry["at"], entry["actor"], row, f"/records/{record.get('short_id', entry['id'])}"))
-    events += [
-        Event(
-            each["opened_at"], "", Summary(f"Incident: {each['title']}", each["state"], ""), f"/incidents/{each['id']}"
-        )
-        for each in incidents
-    ]
-    return sorted(events, key=lambda event: event.at, reverse=True)
-
-
-def _phrase(request: Item) -> str:
-    phrase = action_phrase(request["kind"], request["params"])
-    return phrase[:1].upper() + phrase[1:]
-
-
-def _repeats(detail: Item) -> bool:
-    """Whether a journal entry only announces an action, its outcome, its watch, an incident or an approval."""
-    if detail.get("notification") in (NoticeKind.ACTION, NoticeKind.APPROVAL, NoticeKind.UNKNOWN_OUTCOME):
-        return True
-    if detail.keys() == {"decision", "state"}:  # a change of images, whose outcome follows
-        return bool(detail["state"] == "started")
-    announcements = ({"action", "code", "state"}, {"action", "decision"}, {"approval", "decision"})
-    return set(detail) in announcements or ("watch" in detail and "quarantine" not in detail) or "incident" in detail
-
-
-def fields(record: Item, *, technical: bool) -> Iterator[tuple[str, str, Any]]:
-    """The name, label and value of each field that is set: either the technical ones or the others."""
+def fields(record: Item) -> Iterator[tuple[str, str, Any]]:
+    """The name, label and value of each field that is set."""
     for name, value in record.items():
-        if value and name not in _IN_HEADING and value != record["id"] and (name in _TECHNICAL) == technical:
+        if value and name not in _REPEATED:
             yield name, _LABELS.get(name, name.removesuffix("_id").replace("_", " ").capitalize()), value
 
 
@@ -152,17 +123,3 @@ def value_text(value: object) -> str:
     if isinstance(value, list | tuple):
         return ", ".join(map(nested, value))
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
-
-
-def rule_terms(rule: Item, defaults: Item | None = None) -> Iterator[str]:
-    """A policy rule's conditions and limits, with the limits that an automatic one inherits."""
-    limits = ("rate_limit", "blast_radius") if defaults and str(rule.get("tier")).startswith("auto") else ()
-    inherited = {name: (defaults or {}).get(name) for name in limits if not rule.get(name)}
-    for name, value in {**rule, **inherited}.items():
-        if not value or name in ("kind", "target", "tier", "where"):
-            continue
-        label = "default " * (name in inherited) + name.replace("_", " ")
-        if isinstance(value, Mapping) and "window_s" in value:
-            yield f"{label}: {value.get('max', value.get('max_targets'))} per {spelled(value['window_s'])}"
-        else:
-            yield label if value is True else f"{label}: {value_text(value)}"

@@ -1,15 +1,15 @@
 """The console's forms.  They work without JavaScript.
 
 A token opens a session, whose random id is kept in an HttpOnly, SameSite cookie. Forms need the session's CSRF secret
-and a same-origin request. A form's result or error appears on the next page.
+and a same-origin request. A form's result or error appears on the next page, which follows a request to its end.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import TypeAlias
-from urllib.parse import unquote
+from typing import NamedTuple, TypeAlias
+from urllib.parse import parse_qsl, unquote, urlencode
 
 from fastapi import APIRouter, Request
 from starlette.concurrency import run_in_threadpool
@@ -18,11 +18,10 @@ from starlette.responses import Response
 from fleetwarden.app.auth.identity import Caller, Forbidden, Role, SignInEnded, Unauthenticated, require, secret_digest
 from fleetwarden.app.auth.sessions import Session
 from fleetwarden.app.responses import core
-from fleetwarden.domain.errors import FleetError, StoreUnavailable
+from fleetwarden.domain.errors import Conflict, FleetError, StoreUnavailable
 from fleetwarden.domain.incidents.wording import action_phrase
-from fleetwarden.domain.parsing.durations import parse_duration
-from fleetwarden.domain.policy import freezes
-from fleetwarden.domain.rollouts.names import Names, named
+from fleetwarden.domain.releases.names import named
+from fleetwarden.presentation.labels import counted
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
 from fleetwarden.web.api.bodies import form_of
 from fleetwarden.web.api.context import plane_of
@@ -34,17 +33,29 @@ from fleetwarden.web.console.browser import (
     own_page,
     redirect,
     render,
+    render_error,
     require_same_origin,
     session_of,
     set_cookie,
 )
-from fleetwarden.web.console.pages import action_of
+from fleetwarden.web.console.frame import FOLLOW
+from fleetwarden.web.console.holds import scope_of
+from fleetwarden.web.console.requests import action_of, duration_of
+from fleetwarden.web.console.visit import whole_number
 
 __all__ = ["router"]
 
+
+class Followed(NamedTuple):
+    """The id of a request whose progress the next page shows, in place of a message that would go out of date."""
+
+    record: str
+
+
 Form: TypeAlias = dict[str, str]
-Act: TypeAlias = Callable[[Request, Caller, Form], str]  # handles a form and returns a message
+Act: TypeAlias = Callable[[Request, Caller, Form], str | Followed]  # handles a form and returns a message
 MESSAGES_SHOWN = 3
+_TYPED = ("what", "for", "reason")  # the fields that return to a form after a mistake
 
 router = APIRouter(include_in_schema=False)
 
@@ -57,7 +68,7 @@ def _post(path: str, handle: Callable[[Request, Form], Response]) -> None:
             require_same_origin(request)
             return await run_in_threadpool(handle, request, await form_of(request))
         except FleetError as error:
-            return render(request, "refused.html", status_of(error), refusal=describe_error(error))
+            return render_error(request, status_of(error), describe_error(error))
 
     router.add_api_route(path, submit, methods=["POST"], name=path)
 
@@ -115,19 +126,14 @@ def _form(path: str) -> Callable[[Act], Act]:
             if (session := _session_of_form(request, form)) is None:
                 return sign_in("Your session has ended")
             try:
-                message, good = act(request, caller_of(request, session), form), True
+                result, good = act(request, caller_of(request, session), form), True
             except SignInEnded as error:
                 return sign_in(error.message)
             except Unauthenticated:
                 return sign_in("The token has expired or was revoked")
             except FleetError as error:
-                message, good = describe_error(error), False
-            back = own_page(form.get("back", ""))
-            try:
-                plane_of(request).sessions.flash(session, message, good=good, page=unquote(back.partition("?")[0]))
-            except FleetError as error:  # the user still has to learn what was done
-                return render(request, "refused.html", status_of(error), refusal=f"{message} {describe_error(error)}")
-            return redirect(request, back)
+                result, good = describe_error(error), False
+            return _lead_on(request, session, form, result, good=good)
 
         _post(path, handle)
         return act
@@ -135,63 +141,92 @@ def _form(path: str) -> Callable[[Act], Act]:
     return register
 
 
-@_form("/page/approvals")
-def _answer_approval(request: Request, caller: Caller, form: Form) -> str:
-    """Approve or reject exactly the approvals that the `job_id…` fields list.
+def _lead_on(request: Request, session: Session, form: Form, result: str | Followed, *, good: bool) -> Response:
+    """Go to the page that the form came from. After a mistake in a form with a `page` of its own, return there."""
+    back = own_page(form.get("back", ""))
+    message, shown_on = "" if isinstance(result, Followed) else result, unquote(back.partition("?")[0])
+    if isinstance(result, Followed):
+        back = _with(back, {FOLLOW: result.record})
+    elif not good and form.get("page"):
+        back = shown_on = _with(own_page(form["page"]), {name: form[name] for name in _TYPED if name in form})
+    try:
+        plane_of(request).sessions.flash(session, message, good=good, page=shown_on)
+    except FleetError as error:  # the user still has to learn what was done
+        return render_error(request, status_of(error), f"{message or 'The request was made.'} {describe_error(error)}")
+    return redirect(request, back)
 
-    One that fails does not stop the others.
+
+def _with(page: str, fields: Form) -> str:
+    path, _, query = page.partition("?")
+    return f"{path}?{urlencode(dict(parse_qsl(query)) | fields)}".removesuffix("?")
+
+
+@_form("/page/approvals")
+def _answer_approval(request: Request, caller: Caller, form: Form) -> str | Followed:
+    """Approve or reject the approval in `answer`, or else exactly those that the `job_id…` fields list.
+
+    Each takes the reason on its own card, or else the common one. One that fails does not stop the others.
     """
-    jobs = dict.fromkeys(job for name, value in form.items() if name.startswith("job_id") for job in value.split())
-    done, failed, outcomes = [], [], Counter[str]()
+    plane, (decision, _, only) = plane_of(request), form.get("answer", "").partition(" ")
+    listed = (job for name, value in form.items() if name.startswith("job_id") for job in value.split())
+    jobs, answers, failed = [only] if only else list(dict.fromkeys(listed)), [], []
     for job in jobs:
+        reason = form.get(f"reason-{job}", "").strip() or form.get("reason", "")
         try:
-            answer = plane_of(request).approving.answer(
-                caller, job, decision=form.get("decision"), reason=form.get("reason", "")
+            answers.append(
+                plane.approving.answer(caller, job, decision=decision or form.get("decision"), reason=reason)
             )
         except FleetError as error:
             failed.append(describe_error(error))
             if isinstance(error, StoreUnavailable):
                 break
-        else:
-            done.append(_answered(answer, plane_of(request).versions.names(caller, [answer["target"]])))
-            outcomes["need more votes" if answer["outcome"] == "noted" else answer["outcome"]] += 1
-    if len(jobs) > MESSAGES_SHOWN:
-        counts = [f"{count} {outcome}" for outcome, count in outcomes.items()]
-        done = [f"Of {len(jobs)} requests: {', '.join(counts) or 'none decided'}."]
+    if len(jobs) == len(answers) == 1 and answers[0]["outcome"] != "rejected":
+        return Followed(answers[0]["short_id"])
+    done = _answered(request, caller, answers, len(jobs))
     if failed[MESSAGES_SHOWN:]:
         failed[MESSAGES_SHOWN:] = [f"{len(failed) - MESSAGES_SHOWN} more failed."]
     if failed or not jobs:
-        raise FleetError(" ".join(done + failed).removesuffix(".") or "No approval is selected")
-    return " ".join(done)
+        raise FleetError(" ".join([done, *failed]).strip().removesuffix(".") or "No approval is selected")
+    return done
 
 
-def _answered(answer: core.Answered, names: Names) -> str:
-    """The result of a vote, with the service first and the approval's id last."""
-    action = named(f"the {action_phrase(answer['kind'], answer['params'])}", names)
-    return f"{answer['target']}: {answer['message'].replace(answer['short_id'], action, 1)} ({answer['short_id']})."
+def _answered(request: Request, caller: Caller, answers: list[core.Answered], total: int) -> str:
+    """The result of the votes, in words that stay true."""
+    plane, words = plane_of(request), {"granted": "approved", "rejected": "rejected", "noted": "given your vote"}
+    if total > MESSAGES_SHOWN:
+        counts = Counter(words[each["outcome"]] for each in answers)
+        parts = [f"Of {total} requests: {', '.join(f'{n} {word}' for word, n in counts.items()) or 'none decided'}."]
+    else:
+        names = plane.versions.names(caller, [each["target"] for each in answers])
+        phrases = [(each, named(action_phrase(each["kind"], each["params"]), names)) for each in answers]
+        parts = [f"{each['target']}: the {phrase} was {words[each['outcome']]}." for each, phrase in phrases]
+    granted = {each["short_id"] for each in answers if each["outcome"] == "granted"}
+    if held := granted and granted & {each.approval["short_id"] for each in plane.stories.held_grants(caller)}:
+        parts.append(f"{counted(len(held), 'request')} could not begin yet: see the Inbox.")
+    return " ".join(parts)
 
 
 def _reason(form: Form) -> str:
-    """The reason given, or else the incident whose step this is."""
+    """The reason given, or else the one that the form supplies where nobody needs a person's own."""
     given = form.get("reason", "")
-    return given if given.strip() or not form.get("incident") else f"next step of {form['incident']}"
+    return given if given.strip() else form.get("usual_reason", "")
 
 
 @_form("/page/breaker")
 def _clear_breaker(request: Request, caller: Caller, form: Form) -> str:
     plane_of(request).components.storms.clear(caller, reason=_reason(form))
-    return "The circuit breaker is cleared. Repairs resume."
+    return "The circuit breaker was cleared."
 
 
 @_form("/page/updates")
 def _check_updates(request: Request, caller: Caller, _: Form) -> str:
     plane_of(request).components.updates.operations.check(caller)
-    return "The registries are being asked."
+    return "A check of the registries was started."
 
 
 @_form("/page/update")
 def _choose_update(request: Request, caller: Caller, form: Form) -> str:
-    """Skip a service's available update, or pause or resume its updates."""
+    """Skip a service's available update, pause or resume its updates, or lift its holds."""
     choices, name = plane_of(request).components.updates.choices, form.get("target", "")
     match form.get("choice"):
         case "skip":
@@ -200,6 +235,8 @@ def _choose_update(request: Request, caller: Caller, form: Form) -> str:
             return f"{choices.pause(caller, name)['message']}."
         case "resume":
             return f"{choices.resume(caller, name)['message']}."
+        case "unhold":
+            return f"{choices.unhold(caller, name)['message']}."
     raise Malformed("the form names no choice", hint="nothing was changed")
 
 
@@ -207,47 +244,64 @@ def _choose_update(request: Request, caller: Caller, form: Form) -> str:
 def _clear_quarantine(request: Request, caller: Caller, form: Form) -> str:
     name = form.get("target", "")
     cleared = plane_of(request).components.quarantining.clear(caller, name, reason=_reason(form))["items"]
-    return f"{name} {', '.join(each['version'] for each in cleared)} is no longer in quarantine."
+    versions = named(", ".join(each["version"] for each in cleared), plane_of(request).versions.names(caller, [name]))
+    return f"The quarantine of {name} {versions} was cleared."
 
 
 @_form("/page/propose")
-def _propose(request: Request, caller: Caller, form: Form) -> str:
+def _propose(request: Request, caller: Caller, form: Form) -> Followed:
     """Propose the action that was previewed. With `approve`, also cast the caller's vote on it."""
-    result = plane_of(request).proposing.propose(
-        caller,
-        **action_of(form),
-        reason=form.get("reason", ""),
-        key=form.get("key"),
-        break_glass=form.get("break_glass") == "yes",
+    plane, action, break_glass = plane_of(request), action_of(form), form.get("break_glass") == "yes"
+    if form.get("as_default") == "yes":
+        previewed = {name: value for name, value in action["params"].items() if name != "data"}
+        action["params"] = {name: value for name, value in action["params"].items() if name == "data"}
+        now = plane.proposing.preview(caller, **action, break_glass=break_glass)["params"]
+        if {name: value for name, value in now.items() if value} != previewed:
+            raise Conflict("Nothing was done: the rollback would now go elsewhere", hint="read its preview again")
+    result = plane.proposing.propose(
+        caller, **action, reason=_reason(form), key=form.get("key"), break_glass=break_glass
     )
     if result["decision"] == "deny":
-        raise FleetError(f"Nothing was done: {result['reason']} ({result['decision_id']})")
-    if result["action_id"] is None:
-        waits = f"The request waits for approval ({result['approval_id']})."
-        if form.get("approve") != "yes":
-            return waits
-        approving, reason = plane_of(request).approving, form.get("reason", "")
+        raise FleetError(f"Nothing was done: {result['reason']}")
+    if result["action_id"] is None and form.get("approve") == "yes":
         try:
-            names = plane_of(request).versions.names(caller, [action_of(form)["target"]])
-            answer = approving.answer(caller, str(result["approval_id"]), decision="approved", reason=reason)
-            return _answered(answer, names)
+            plane.approving.answer(caller, result["approval_id"], decision="approved", reason=form.get("reason", ""))
         except FleetError as error:
             raise FleetError(f"The request was made, but not approved: {error.message}", hint=error.hint) from error
-    return f"The request is allowed{' as a dry run' if result['dry_run'] else ''} ({result['action_id']})."
+    return Followed(result["action_id"] or result["approval_id"])
 
 
 @_form("/page/service")
 def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
-    """Clear a service's override, or adopt or revert its drift."""
-    overrides, name, reason = plane_of(request).wishes, form.get("target", ""), _reason(form)
+    """Set or clear a service's override, adopt or revert its drift, or dismiss its alerts."""
+    plane, name, reason = plane_of(request), form.get("target", ""), _reason(form)
     match form.get("change"):
+        case "override":
+            replicas, for_s = whole_number(form, "replicas") if form.get("replicas") else None, duration_of(form)
+            made = plane.wishes.put_override(caller, name, replicas=replicas, state=None, for_s=for_s, reason=reason)
+            until = f" until {made['until']}" if made["until"] else ""
+            return f"{name} was set to {counted(replicas or 0, 'replica')}{until}."
         case "clear":
-            return f"Override {overrides.clear_override(caller, name, reason=reason)['id']} is cleared."
+            plane.wishes.clear_override(caller, name, reason=reason)
+            return f"The override of {name} was cleared."
         case "adopt":
-            return f"{overrides.adopt(caller, name, reason=reason)['message']}."
+            return f"{plane.wishes.adopt(caller, name, reason=reason)['message']}."
         case "revert":
-            return f"{overrides.reassert(caller, name, reason=reason)['message']}."
+            return f"{plane.wishes.reassert(caller, name, reason=reason)['message']}."
+        case "dismiss":
+            return f"Dismissed: {', '.join(plane.components.events.dismissal.dismiss(caller, name, reason=reason))}."
     raise Malformed("the form names no change", hint="nothing was changed")
+
+
+@_form("/page/snapshot")
+def _change_snapshots(request: Request, caller: Caller, form: Form) -> str:
+    """Remove the copy in `remove`, or else begin a new one."""
+    snapshots, name = plane_of(request).components.snapshots, form.get("target", "")
+    if snapshot := form.get("remove"):
+        snapshots.remove(caller, name, snapshot)
+        return f"The copy of {name} was removed."
+    snapshots.take(caller, name)
+    return f"A copy of {name} was started. Its page lists the copy."
 
 
 @_form("/page/rollout")
@@ -262,30 +316,27 @@ def _settle(request: Request, caller: Caller, form: Form) -> str:
     """Settle an unknown outcome."""
     action, outcome = form.get("action", ""), form.get("outcome", "")
     plane_of(request).administration.settle(caller, action, outcome=outcome, reason=form.get("reason", "")[:REASON_MAX])
-    return f"{action} is settled as {outcome}."
+    return f"The outcome was settled as {outcome}."
 
 
 @_form("/page/freeze")
 def _set_freeze(request: Request, caller: Caller, form: Form) -> str:
     """Set or lift a freeze."""
     administration, reason = plane_of(request).administration, _reason(form)
-    if len(reason) > REASON_MAX:
-        raise Malformed(f"a reason must be text of at most {REASON_MAX} characters")
-    scope, value = form.get("scope") or "all", form.get("value", "").strip()
+    scope, _, value = form.get("what", "all").partition(":")
     if form.get("on") == "yes":
-        for_s = parse_duration(form.get("for", ""))
-        if form.get("for") and for_s is None:
-            raise Malformed("invalid duration", hint="use a form such as 2h")
-        in_flight = administration.freeze(caller, reason=reason, for_s=for_s, scope=scope, value=value)["in_flight"]
-        return f"Frozen: {freezes.describe_freeze(scope, value)}." + (
-            f" In flight: {', '.join(in_flight)}." if in_flight else ""
-        )
+        frozen = administration.freeze(caller, reason=reason, for_s=duration_of(form), scope=scope, value=value)
+        running = len(frozen["in_flight"])
+        begun = f" {counted(running, 'action')} had already begun." if running else ""
+        return f"You froze {scope_of({'scope': scope, 'value': value})}.{begun}"
     if form.get("on") != "no":
         raise Malformed("the form says neither freeze nor lift", hint="nothing was changed")
-    left = administration.thaw(caller, reason=reason, scope=scope, value=value, freeze_id=form.get("id", ""))
+    left = administration.thaw(
+        caller, reason=reason[:REASON_MAX], scope=scope, value=value, freeze_id=form.get("id", "")
+    )
     if left["freeze_file"]:
         return f"Still frozen by the file {left['freeze_file']}."
     if any(freeze["owner"] == "restore" for freeze in left["freezes"]):
         return "Still frozen: an administrator has to release the restored store."
-    parts = [f"{freezes.describe_freeze(each['scope'], each['value'])} by {each['owner']}" for each in left["freezes"]]
-    return "The freeze is lifted." + (f" Still frozen: {', '.join(parts)}." if parts else "")
+    parts = [f"{scope_of(each)} by {each['owner']}" for each in left["freezes"]]
+    return "The freeze was lifted." + (f" Still frozen: {', '.join(parts)}." if parts else "")

@@ -1,87 +1,139 @@
-"""The data for the buttons of an incident's next steps: the approvals that they grant, and who may press them."""
+"""The next steps of an incident or a concern as cards with buttons. A step's `verb` or `action` chooses the button."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
-from functools import cached_property
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
-from urllib.parse import urlencode
 
-from fleetwarden.app.auth.identity import Caller, Role
-from fleetwarden.app.auth.voting import grant_refusal
-from fleetwarden.app.responses import core
+from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses.incidents import IncidentStep
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.model import Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
-from fleetwarden.domain.policy import freezes
-from fleetwarden.domain.rollouts.releases import APPROVAL
-from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.labels import act
-from fleetwarden.web.api.context import ServedPlane
+from fleetwarden.domain.next_steps import Verb
+from fleetwarden.presentation.labels import act, counted, requester
+from fleetwarden.web.console import cards, formatting, holds
+from fleetwarden.web.console.components import USUAL_REASON, Button, Card, address, preview_button
+from fleetwarden.web.console.visit import Visit, missing_role
 
-__all__ = ["Steps"]
+__all__ = ["Steps", "buttons_of", "rollout_button"]
 
-Item = dict[str, Any]
+Item = Mapping[str, Any]
+REQUESTS_LISTED = 500
+_ROLLOUT_COMMANDS = {
+    Verb.ACCEPT: "Accept the current state",
+    Verb.PROMOTE: "Let it go on",
+    Verb.ABORT: "Abort the rollout",
+}
+_PAGES = {  # the address and the label
+    Verb.LOGS: ("/services/{service}/logs", "Open the logs"),
+    Verb.EXPLAIN: ("/services/{service}", "Open {service}"),
+    Verb.SHOW_ROLLOUT: ("/services/{service}", "Open {service}"),
+    Verb.LIST_SNAPSHOTS: ("/services/{service}#versions", "Open its copies"),
+    Verb.SHOW_EXECUTION: ("/records/{record}", "Open the deploy"),
+    Verb.STATUS: ("/", "Open the fleet"),
+    Verb.LIST_UPDATES: ("/updates", "Open the updates"),
+    Verb.LIST_APPROVALS: ("/approvals", "Open the approvals"),
+    Verb.EXPLAIN_POLICY: ("/policy", "Open the policy"),
+    Verb.RESUME_UPDATES: ("/services/{service}", "Open {service}"),
+    Verb.LIFT_ONE_FREEZE: ("/freezes", "Open the freezes"),
+    Verb.LIFT_FREEZE: ("/freezes", "Open the freezes"),
+}
+
+
+def rollout_button(label: str, service: str, command: str, reason: str = "") -> Button:
+    fields = {"target": service, "command": command, "usual_reason": reason}
+    confirm = "The replicas that were replaced go back, if policy allows that." if command == Verb.ABORT else ""
+    return Button(label=label, form="/page/rollout", fields=fields, about=service, confirm=confirm)
+
+
+def buttons_of(visit: Visit, verb: Verb, service: str, record: str = "", reason: str = USUAL_REASON) -> list[Button]:
+    """The buttons that do what the verb's command does. There are none if the console or the caller cannot."""
+    if verb in _PAGES:
+        needs = {"{service}": visit.plane.fleet.declares(service), "{record}": bool(record)}
+        page, label = (each.format(service=service, record=record) for each in _PAGES[verb])
+        is_known = all(known for name, known in needs.items() if name in _PAGES[verb][0])
+        return [Button(label=label, page=page, about=service)] if is_known else []
+    if not (service and visit.may_operate(service)):
+        return []
+    if verb in _ROLLOUT_COMMANDS:
+        return [rollout_button(_ROLLOUT_COMMANDS[verb], service, verb.value, reason)]
+    return {
+        Verb.ROLL_BACK: [preview_button("Roll back", Kind.ROLLBACK, service)],
+        Verb.ROLL_BACK_WITH_DATA: [preview_button("Roll back", Kind.ROLLBACK, service, {"data": "restore"})],
+        Verb.CHECK_UPDATES: [Button(label="Check now", form="/page/updates", about=service)],
+        Verb.RESTART: [preview_button("Restart", Kind.RESTART, service)],
+        Verb.DEPLOY_UPDATE: [preview_button("Update", Kind.DEPLOY, service, {"update": "yes"})],
+        Verb.ADOPT: holds.drift_buttons(service),
+        Verb.REASSERT: holds.drift_buttons(service),
+        Verb.CLEAR_OVERRIDE: [holds.clear_override_button(service)],
+        Verb.CLEAR_QUARANTINE: [holds.clear_quarantine_button(service, reason)],
+        Verb.DISMISS_ALERTS: [holds.dismiss_button(service)],
+    }.get(verb, [])
 
 
 class Steps:
-    """Reads for one page. Roles only decide what is offered: each operation checks them again."""
+    """The steps of one incident."""
 
-    def __init__(self, plane: ServedPlane, caller: Caller, status: core.Status) -> None:
-        self._plane = plane
-        self._caller = caller
-        self._status = status
+    def __init__(self, visit: Visit, incident: Item) -> None:
+        self._visit = visit
+        self._incident = incident
+        self._reason = f"next step of {incident['id']}"
 
-    @cached_property
-    def pending(self) -> dict[str, Item]:
-        """The pending approvals by short id, oldest first. `refusal` is why the caller cannot grant one, or None."""
-        own, found = self._status["policy"]["allow_self_approval"], {}
-        for approval, group in self._plane.fleet.pending_approvals(self._caller):
-            may = self._caller.may(Role.APPROVER, group)
-            refusal = grant_refusal(self._caller, approval, allow_self_approval=own)
-            found[approval["short_id"]] = {
-                **approval,
-                "may_reject": may,
-                "refusal": refusal if may else _needs(Role.APPROVER, group),
-            }
-        return found
+    def cards(self) -> list[Card]:
+        """The incident's record follows a tap only after a pass, so a step that has been taken is left out here.
 
-    def of(self, incident: Mapping[str, Any]) -> list[Item]:
-        """Each next step, with `refusal` ("" if the caller may take it) and what its control needs.
-
-        The incident's record follows a tap only after a pass, so a step that has been taken is left out here. Once the
-        first has been taken, the alternatives for its service are out of date too.
+        Once the first has been taken, the alternatives for its service are out of date too.
         """
-        current = [self._as_requested(step) for step in incident["next_steps"]]
-        steps = [{**step, "refusal": "", **self._control(incident, step)} for step in current]
+        steps = [self._as_requested(step) for step in self._incident["next_steps"]]
         taken = [self._is_taken(step) for step in steps]
-        handled = steps[0]["service"] if any(taken[:1]) else None
-        return [step for step, done in zip(steps, taken, strict=True) if not done and step["service"] != handled]
+        handled = self._service(steps[0]) if any(taken[:1]) else None
+        left = [step for step, done in zip(steps, taken, strict=True) if not done and self._service(step) != handled]
+        return [self._card(step, "" if place else "primary") for place, step in enumerate(left)]
+
+    def approvals(self) -> list[str]:
+        """The ids of the pending approvals that its first step grants."""
+        first = [self._as_requested(step) for step in self._incident["next_steps"][:1]]
+        return [each["short_id"] for step in first if step["action"] == Remedy.APPROVE for each in self._pending(step)]
+
+    def _service(self, step: IncidentStep) -> str:
+        return step["service"] or str(self._incident["service"])
 
     def _as_requested(self, step: IncidentStep) -> IncidentStep:
         """The approval of a step that has just been requested, or else the step."""
         if step["action"] not in (Remedy.ROLL_BACK, Remedy.PROPOSE):
             return step
-        for ref, approval in self.pending.items():
+        for ref, approval in self._visit.pending.items():
             if (approval["target"], approval["kind"]) == (step["service"], step["kind"]):
                 label = f"Approve the {action_phrase(approval['kind'], approval['params'])}"
                 return {**step, "action": Remedy.APPROVE, "label": label, "ref": ref}
         return step
 
-    def _is_taken(self, step: Item) -> bool:
-        plane, caller, name = self._plane, self._caller, step["service"]
+    def _pending(self, step: IncidentStep) -> list[Item]:
+        visit = self._visit
+        if not step["ref"] and "approvals" not in self._incident:
+            self._incident = visit.plane.components.incidents.views.show(visit.caller, self._incident["id"])
+        ids = [step["ref"]] if step["ref"] else self._incident["approvals"]
+        return [visit.pending[each] for each in ids if each in visit.pending]
+
+    def _freezes(self, step: IncidentStep) -> Sequence[Item]:
+        name = self._service(step)
+        return holds.freezes_of(self._visit, name, step["kind"]) if name else self._visit.status["freezes"]
+
+    def _is_taken(self, step: IncidentStep) -> bool:
+        visit, name = self._visit, self._service(step)
+        plane, caller = visit.plane, visit.caller
         match step["action"]:
             case Remedy.APPROVE:
-                return not step["approvals"]
+                return not self._pending(step)
             case Remedy.LIFT_FREEZE:
-                return not (step["freezes"] or self._status["freeze_file"])
+                return not (self._freezes(step) or visit.status["freeze_file"])
             case Remedy.CLEAR_BREAKER:
-                return not plane.components.storms.status(caller)["open"]
+                return not visit.breakers
             case Remedy.CLEAR_QUARANTINE:
-                found = plane.lists.page(caller, "quarantines", Page(target=name, limit=100))["items"]
-                return not any(each["stands"] for each in found)
+                return not holds.quarantines_of(visit, name)
             case Remedy.SETTLE:
                 return all(each["id"] != step["ref"] for each in plane.administration.unknown(caller)["items"])
             case Remedy.RESOLVE_DRIFT if plane.fleet.declares(name):
@@ -94,85 +146,72 @@ class Steps:
                 return begun or (granted and step["action"] != Remedy.BREAK_GLASS)  # a limit may defer a grant
         return False
 
-    def _control(self, incident: Mapping[str, Any], step: IncidentStep) -> Item:
-        action, name = Remedy(step["action"]), step["service"] or incident["service"]
+    def _card(self, step: IncidentStep, look: str) -> Card:
+        visit, action, name = self._visit, Remedy(step["action"]), self._service(step)
+        card = Card(id="-".join(["step", self._incident["id"], action, name, step["kind"], step["ref"]]))
         if action is Remedy.APPROVE:
-            return self._approval(incident, step)
-        counterpart = _counterpart(step["command"], name) if action is Remedy.INSPECT or _aborts(step) else {}
-        if action is Remedy.INSPECT and "rollout" not in counterpart:
-            return {"service": name, **counterpart}
-        group = None if action is Remedy.CLEAR_BREAKER else self._plane.fleet.group_of(name)
+            return self._approval(card, step, look)
+        if action is Remedy.INSPECT or step["verb"] == Verb.ABORT:
+            buttons = buttons_of(visit, Verb(step["verb"] or Verb.LOGS), name, step["record"], self._reason)
+            buttons = [each if each.form else replace(each, look=look) for each in buttons]
+            return replace(card, lines=[step["label"]], buttons=buttons, command="" if buttons else step["command"])
+        group = None if action is Remedy.CLEAR_BREAKER else visit.plane.fleet.group_of(name)
         role = Role.ADMIN if action is Remedy.BREAK_GLASS else Role.OPERATOR
-        control: Item = {"service": name, "refusal": "" if self._caller.may(role, group) else _needs(role, group)}
-        if action is Remedy.LIFT_FREEZE:
-            control["freezes"] = [
-                freeze
-                for freeze in self._status["freezes"]
-                if not name
-                or freezes.covers_service(freeze["scope"], freeze["value"], service=name, group=group or "")
-                or (freeze["scope"] == "kind" and step["kind"] in ("", freeze["value"]))
-            ]
-            if file := self._status["freeze_file"]:
-                control["refusal"] = f"the file {file} freezes everything until it is removed"
-        elif action in (Remedy.ROLL_BACK, Remedy.PROPOSE, Remedy.BREAK_GLASS) and not counterpart:
-            kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else step["kind"] or Kind.RESTART
-            query = {"kind": kind, "target": name, "replica": step["ref"], "incident": incident["id"]}
-            query["break_glass"] = "yes" if action is Remedy.BREAK_GLASS else ""
-            query["version"] = _version_in(step["command"])
-            query["data"] = "restore" if "--with-data" in step["command"].split() else ""
-            control["query"] = urlencode({key: value for key, value in query.items() if value})
-        return control | counterpart
+        refusal = "" if visit.caller.may(role, group) else missing_role(role, group)
+        if action is Remedy.LIFT_FREEZE and (file := visit.status["freeze_file"]):
+            refusal = f"the file {file} freezes everything until it is removed"
+        if refusal:
+            return replace(card, lines=[step["label"]], refusal=f"You cannot do this: {refusal}.")
+        buttons = self._buttons(step, look)
+        is_labelled = bool(buttons) and action not in (Remedy.SETTLE, Remedy.RESOLVE_DRIFT)
+        return replace(card, lines=[] if is_labelled else [step["label"]], buttons=buttons)
 
-    def _approval(self, incident: Mapping[str, Any], step: IncidentStep) -> Item:
-        if step["ref"]:
-            ids = [step["ref"]]
-        elif "approvals" in incident:
-            ids = incident["approvals"]
-        else:
-            ids = self._plane.components.incidents.views.show(self._caller, incident["id"])["approvals"]
-        pending = [self.pending[each] for each in ids if each in self.pending]
-        granted = [each for each in pending if not each["refusal"]]
-        kinds = Counter(act(each["kind"]) for each in granted)
-        return {
-            "approvals": granted or pending,
-            "risk": pending[0]["evidence"].get(APPROVAL) if len(pending) == 1 else None,
-            "left_out": len(pending) - len(granted),
-            "kinds": ", ".join(f"{kind} ({count})" for kind, count in kinds.most_common()),
-            "refusal": pending[0]["refusal"] if pending and not granted else "",
+    def _buttons(self, step: IncidentStep, look: str) -> list[Button]:
+        action, name = Remedy(step["action"]), self._service(step)
+        match action:
+            case Remedy.LIFT_FREEZE:
+                labelled = ((each, f"Lift the freeze of {holds.scope_of(each)}") for each in self._freezes(step))
+                return [each for one, label in labelled for each in holds.lift_button(self._visit, one, label, look)]
+            case Remedy.SETTLE:
+                return cards.settle_buttons(step["ref"])
+            case Remedy.RESOLVE_DRIFT:
+                return holds.drift_buttons(name)
+            case Remedy.CLEAR_BREAKER:
+                return [cards.clear_breaker_button(step["label"], self._reason)]
+            case Remedy.CLEAR_QUARANTINE:
+                return [replace(holds.clear_quarantine_button(name, self._reason, look), label=step["label"])]
+        params = {
+            "replica": step["ref"],
+            "incident": self._incident["id"],
+            "break_glass": "yes" if action is Remedy.BREAK_GLASS else "",
+            "data": "restore" if step["verb"] == Verb.ROLL_BACK_WITH_DATA else "",
         }
+        kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else step["kind"] or Kind.RESTART
+        return [preview_button(step["label"], kind, name, params, look=look)]
 
-
-def _aborts(step: IncidentStep) -> bool:
-    return step["command"].split()[1:3] == ["rollout", "abort"]
-
-
-def _version_in(command: str) -> str:
-    match command.split()[1:]:
-        case ["rollback", _, version, "--reason", _]:
-            return version
-    return ""
-
-
-def _counterpart(command: str, service: str) -> Item:
-    """The button that does the same as a command: a `rollout` command or a `page`. Empty if the console has none."""
-    match command.split()[1:]:
-        case ["rollout", "accept", _]:
-            return {"rollout": "accept", "button": "Accept the current state"}
-        case ["rollout", "promote", _]:
-            return {"rollout": "promote", "button": "Let it go on"}
-        case ["rollout", "abort", _]:
-            return {"rollout": "abort", "button": "Abort the rollout"}
-        case ["executions", "show", action]:
-            return {"page": f"/records/{action}", "button": "Open the deploy"}
-        case ["updates"]:
-            return {"page": "/updates", "button": "Open the updates"}
-        case ["snapshots", *_] | ["status"]:
-            return {}
-        case ["rollout", "status", _] | ["explain", _]:
-            return {"page": f"/services/{service}", "button": f"Open {service}"}
-    return {"page": f"/services/{service}/logs", "button": f"Open the logs of {service}"} if service else {}
-
-
-def _needs(role: Role, group: str | None) -> str:
-    limited = group and role is not Role.ADMIN
-    return f"it needs the role {role.value}" + (f" for group {group}" if limited else "")
+    def _approval(self, card: Card, step: IncidentStep, look: str) -> Card:
+        pending = self._pending(step)
+        granted = [each for each in pending if not each["refusal"]]
+        label = step["label"]
+        if not step["ref"]:
+            whole = "all " if granted[1:] and granted == pending else ""
+            label = f"Approve {whole}{counted(len(granted), 'request')}"
+        if granted:
+            card = replace(card, buttons=[replace(cards.vote_button(label, granted, "approved", look), about="")])
+        else:
+            card = replace(card, lines=[step["label"]], refusal=f"You cannot approve this: {pending[0]['refusal']}.")
+        if len(pending) > 1:
+            kinds = Counter(act(each["kind"]) for each in granted).most_common()
+            summary = ", ".join(f"{kind} ({count})" for kind, count in kinds) or "Requests"
+            if granted and granted != pending:
+                summary += f"; {len(pending) - len(granted)} more that you cannot approve"
+            listed = [f"{formatting.title_of(each)}, by {requester(each)}" for each in granted or pending]
+            review = Button(label="Review", page="/approvals", about="the requests")
+            return replace(card, folded=[summary, *listed[:REQUESTS_LISTED]], buttons=[review, *card.buttons])
+        [approval] = pending
+        page = address("/approvals", id=approval["short_id"], incident=self._incident["id"])
+        facts = [*formatting.essentials(approval), *formatting.votes(approval)]
+        if formatting.is_manual(approval):
+            facts.append(("Requested by", requester(approval)))
+        review = Button(label="Review", page=page, about=formatting.title_of(approval))
+        return replace(card, facts=facts, buttons=[review, *card.buttons])

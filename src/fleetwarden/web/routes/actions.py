@@ -1,4 +1,4 @@
-"""Route for proposing an action. The response is the policy verdict, even if it is a denial."""
+"""Routes for proposing and previewing an action. The response is the policy verdict, even if it is a denial."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pydantic import Field
 from starlette.responses import Response
 
 from fleetwarden.app.actions.idempotency import KEY_MAX
-from fleetwarden.app.responses.core import Proposed
+from fleetwarden.app.responses.core import Preview, Proposed
 from fleetwarden.domain.actions import ACTUATED_KINDS
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.validation import OWN_KIND, PLAIN_TARGET
@@ -29,12 +29,24 @@ PARAMS: dict[str, JsonValue] = {  # policy validates these per kind and records 
     "propertyNames": {"pattern": "^[a-z_]{1,64}$"},
     "additionalProperties": {
         "anyOf": [
-            {"type": "integer", "minimum": -(2**63) + 1, "maximum": 2**63 - 1},
+            {"type": "integer", "minimum": -(2**53), "maximum": 2**53},  # the schema holds its bounds as floats
             {"type": "boolean"},
             {"type": "string", "maxLength": 512, "pattern": TEXT_PATTERN},
         ]
     },
 }
+
+
+Target = Annotated[str, Field(json_schema_extra={"pattern": f"^{PLAIN_TARGET.pattern}$"})]
+Params = Annotated[dict[str, Any], Field(default_factory=dict, json_schema_extra=PARAMS)]
+
+
+class PlannedAction(ClosedBody):
+    """An action of a built-in `kind` on a service."""
+
+    kind: Annotated[str, Field(max_length=64, json_schema_extra={"enum": [*sorted(map(str, ACTUATED_KINDS))]})]
+    target: Target
+    params: Params
 
 
 class Proposal(ClosedBody):
@@ -45,8 +57,8 @@ class Proposal(ClosedBody):
     """
 
     kind: Annotated[str, Field(max_length=64, json_schema_extra={"pattern": f"^{OWN_KIND.pattern}$"})]
-    target: Annotated[str, Field(json_schema_extra={"pattern": f"^{PLAIN_TARGET.pattern}$"})]
-    params: Annotated[dict[str, Any], Field(default_factory=dict, json_schema_extra=PARAMS)]
+    target: Target
+    params: Params
     reason: RequiredReason
     idempotency_key: Annotated[
         str | None, Field(min_length=1, max_length=KEY_MAX, json_schema_extra={"pattern": TEXT_PATTERN})
@@ -59,6 +71,7 @@ def propose_action(caller: AnyCaller, plane: Plane, body: Annotated[Proposal, js
     """Propose an action.
 
     Body: `{kind, target, params?, reason, idempotency_key?, break_glass?}`. Role: operator, `break_glass` admin.
+    A deploy with the param `update: true` begins the available update of the target's whole application.
     """
     proposer = plane.proposing if body.kind in ACTUATED_KINDS else plane.components.external
     proposed = proposer.propose(
@@ -71,3 +84,15 @@ def propose_action(caller: AnyCaller, plane: Plane, body: Annotated[Proposal, js
         break_glass=body.break_glass,
     )
     return answer(proposed)
+
+
+@router.post("/actions/preview", response_model=Preview, openapi_extra=documented(PlannedAction))
+def preview_action(
+    caller: AnyCaller, plane: Plane, body: Annotated[PlannedAction, json_body(PlannedAction)]
+) -> Response:
+    """The verdict, impact and lasting effect that a built-in action would have. Nothing is proposed or recorded.
+
+    Body: `{kind, target, params?}`. Role: viewer.
+    """
+    preview = plane.proposing.preview(caller, kind=body.kind, target=body.target, params=body.params)
+    return answer({name: preview[name] for name in Preview.__annotations__})

@@ -1,4 +1,4 @@
-"""Routes that list and show incidents."""
+"""Routes that list and show incidents, and list the other concerns."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Request
 from starlette.responses import Response
 
-from fleetwarden.app.responses import core, incidents
+from fleetwarden.app.responses import concerns, core, incidents
 from fleetwarden.domain.incidents.model import PREFIX
 from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.web.api.auth import AnyCaller, Plane
@@ -35,6 +35,15 @@ def list_incidents(caller: AnyCaller, plane: Plane, request: Request) -> Respons
     Role: viewer.
     """
     return answer(plane.components.incidents.views.page(caller, page_from(request, _FILTERS, _STATES)))
+
+
+@router.get("/concerns", response_model=concerns.Concerns, dependencies=[Depends(no_query)])
+def list_concerns(caller: AnyCaller, plane: Plane) -> Response:
+    """The warnings that still hold and are no incidents, oldest first, each with its next step.
+
+    Role: viewer.
+    """
+    return answer(plane.components.incidents.views.concerns(caller))
 
 
 @router.get("/incidents/{id}", response_model=incidents.IncidentDetail, dependencies=[Depends(no_query)])

@@ -17,7 +17,7 @@ from fleetwarden.domain.events.model import Phase
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState, WorkState
 from fleetwarden.domain.notifications.grouping import DeliveryState
 from fleetwarden.domain.reconciliation.overrides import ForeignState
-from fleetwarden.domain.rollouts.watch import WatchStatus
+from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import short_id
 from fleetwarden.web.api.queries import no_query, page_from, query_parameters

@@ -76,3 +76,14 @@ def resume_updates(
     Body: `{reason?}`. Role: operator.
     """
     return answer(plane.components.updates.choices.resume(caller, name, reason=body.reason or ""))
+
+
+@router.post("/services/{name}/updates/unhold", response_model=updates.Chosen, openapi_extra=documented(UpdateChoice))
+def unhold_updates(
+    caller: AnyCaller, plane: Plane, name: Name, body: Annotated[UpdateChoice, json_body(UpdateChoice)]
+) -> Response:
+    """Lift every hold on the service's updates, and clear its quarantines; 404 if it has neither.
+
+    Body: `{reason?}`. Role: operator.
+    """
+    return answer(plane.components.updates.choices.unhold(caller, name, reason=body.reason or ""))

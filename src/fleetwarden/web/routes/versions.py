@@ -1,15 +1,16 @@
-"""Routes for a service's versions and recent logs."""
+"""Routes for a service's versions, releases and recent logs."""
 
 from __future__ import annotations
 
-from fastapi import APIRouter, Depends
+from fastapi import APIRouter, Depends, Request
 from pydantic import BaseModel
 from starlette.responses import Response
 
 from fleetwarden.app.responses.fields import Time
+from fleetwarden.app.responses.releases import ReleaseEntry
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import Name
-from fleetwarden.web.api.queries import no_query
+from fleetwarden.web.api.queries import log_filter_from, log_parameters, no_query
 from fleetwarden.web.api.responses import answer
 
 __all__ = ["router"]
@@ -58,11 +59,28 @@ def show_versions(caller: AnyCaller, plane: Plane, name: Name) -> Response:
     return answer(plane.versions.of(caller, name))
 
 
+class Releases(BaseModel):
+    """A service's releases, newest first. `synced_by` is the GitOps controller that owns its workload."""
+
+    service: str
+    synced_by: str | None
+    items: list[ReleaseEntry]
+
+
+@router.get("/services/{name}/releases", response_model=Releases, dependencies=[Depends(no_query)])
+def show_releases(caller: AnyCaller, plane: Plane, name: Name) -> Response:
+    """The last 100 releases by any tool, each with its time, its tool and its masked difference to the one before.
+
+    Role: viewer.
+    """
+    return answer(plane.versions.changes(caller, name))
+
+
 class ReplicaOutput(BaseModel):
     """A replica's log tail.
 
     `ended` describes the process exit ("" while running). `lines` is oldest first, and `cut` means that it was
-    truncated.
+    truncated. `warnings` are the platform's events about a replica that is not ready.
     """
 
     id: str
@@ -73,6 +91,7 @@ class ReplicaOutput(BaseModel):
     ended: str
     lines: list[str]
     cut: bool
+    warnings: list[str]
 
 
 class Output(BaseModel):
@@ -83,10 +102,11 @@ class Output(BaseModel):
     problem: str | None
 
 
-@router.get("/services/{name}/logs", response_model=Output, dependencies=[Depends(no_query)])
-def show_logs(caller: AnyCaller, plane: Plane, name: Name) -> Response:
+@router.get("/services/{name}/logs", response_model=Output, openapi_extra=log_parameters())
+def show_logs(request: Request, caller: AnyCaller, plane: Plane, name: Name) -> Response:
     """Redacted output per replica, up to 100 lines and 16 KiB. 409: `other_host`, `no_output`.
 
-    Role: viewer.
+    Filters: `contains`, `since`. They search the last 5,000 lines. Role: viewer.
     """
-    return answer(plane.logs.of(caller, name))
+    contains, since = log_filter_from(request)
+    return answer(plane.logs.of(caller, name, contains=contains, since=since))

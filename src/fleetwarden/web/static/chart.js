@@ -1,5 +1,5 @@
-// The service chart: replicas on the left axis, the first signal on the right, and a line for each action or drift.
-;(() => {
+// The service chart: replicas on the left axis, the first signal on the right, and a line for each release, action or drift.
+(() => {
   const COUNTS = ["ready", "replicas"];
   const target = document.getElementById("plot");
   const colour = (name) => () => getComputedStyle(target).getPropertyValue(name);
@@ -33,21 +33,47 @@
   }
 
   function options(signals) {
-    const steps = { paths: uPlot.paths.stepped({ align: 1 }), width: 2, points: { show: ({ data: [times] }) => times.length === 1 } };
-    const line = (label, index) => ({ ...steps, label, scale: `signal${index}`, stroke: colour(index ? "--bad" : "--link") });
+    const steps = {
+      paths: uPlot.paths.stepped({ align: 1 }),
+      width: 2,
+      points: { show: ({ data: [times] }) => times.length === 1 },
+    };
+    const line = (label, index) => ({
+      ...steps,
+      label,
+      scale: `signal${index}`,
+      stroke: colour(index ? "--bad" : "--link"),
+    });
     return {
       ...size(),
       hooks: { draw: [drawMarks, showLatest], setCursor: [showLatest] },
       cursor: { drag: { x: false } },
-      scales: { x: { range: ({ data: [times] }) => [Math.min(times[0], times.at(-1) - 60), times.at(-1) + 1] }, y: fromZero, signal0: fromZero },
+      scales: {
+        x: { range: ({ data: [times] }) => [Math.min(times[0], times.at(-1) - 60), times.at(-1) + 1] },
+        y: fromZero,
+        signal0: fromZero,
+      },
       axes: [
-        { ...axis, space: 90, size: 30, values: (_, ticks, __, ___, step) => ticks.map((at) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5)) },
+        {
+          ...axis,
+          space: 90,
+          size: 30,
+          values: (_, ticks, __, ___, step) =>
+            ticks.map((at) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5)),
+        },
         { ...axis, size: 36, incrs: [1, 2, 5, 10, 50, 100, 1000, 10000] },
-        { ...axis, show: signals.length > 0, scale: "signal0", side: 1, stroke: colour("--link"), grid: { show: false },
-          values: (_, ticks) => ticks.map((tick) => tick.toLocaleString("en", { notation: "compact" })) },
+        {
+          ...axis,
+          show: signals.length > 0,
+          scale: "signal0",
+          side: 1,
+          stroke: colour("--link"),
+          grid: { show: false },
+          values: (_, ticks) => ticks.map((tick) => tick.toLocaleString("en", { notation: "compact" })),
+        },
       ],
       series: [
-        { label: "time", value: (_, at) => (at == null ? "" : clockTime(new Date(at * 1000))) },
+        { label: "time", value: (_, at) => (at == null ? "" : clockTime(new Date(at * 1000), "exact")) },
         { ...steps, label: "ready", stroke: colour("--good"), fill: colour("--good-ground") },
         { ...steps, label: "replicas", stroke: colour("--soft"), dash: [6, 4] },
         ...signals.map(line),
@@ -61,7 +87,8 @@
     // uPlot begins a gap at the last point with a value, so each gap needs such a point just before it.
     const instants = ([at, value]) => (value == null ? [at - 0.01, at] : [at]);
     const times = [...new Set(Object.values(chart.series).flat().flatMap(instants))].sort((a, b) => a - b);
-    const aligned = (samples) => { // a value lasts until the next sample of its series
+    const aligned = (samples) => {
+      // a value lasts until the next sample of its series
       let next = 0;
       return times.map((at) => {
         while (next < samples.length && samples[next][0] <= at) next++;

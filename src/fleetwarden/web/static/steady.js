@@ -2,12 +2,16 @@
 // - The items of a [data-list] keep their order and height. New ones go last; those that have ended stay, disabled.
 // - A [data-steady] element never shrinks, and a [data-keep] one never changes.
 // - If a button that acts still lands where another control was, its first press only says so.
-const mergeSteadily = (() => {
+// - After a while without input, the items that have ended go, and the others take their own heights again.
+const steadyPage = (() => {
   const SECOND_PRESS_MS = 700; // a double tap is one press
+  const IDLE_MS = 20000;
   const ACTING = "form[method=post] button";
   const IN_USE = "[data-keep], [data-edited], input:focus, input:checked, select:focus, label:has(:checked)";
+  const KEPT_ATTRIBUTES = ["open", "style", "data-changed", "aria-busy"];
   const places = new Map(); // where each button that acts has been, and what it did
   const warnedAt = new WeakMap();
+  let touchedAt = Date.now();
 
   function meaning(control) {
     if (!control.matches(ACTING)) return "";
@@ -18,13 +22,17 @@ const mergeSteadily = (() => {
   function measure(selector) {
     return [...document.querySelectorAll(selector)].flatMap((control) => {
       const { left, right, top, bottom } = control.getBoundingClientRect();
-      if (left === right || control.matches(":disabled")) return [];
+      if (left === right || control.matches(":disabled, .popup *, .menu > summary")) return [];
       return [{ control, does: meaning(control), left, right, top: top + scrollY, bottom: bottom + scrollY }];
     });
   }
 
   const key = (place) => [place.does, Math.round(place.left), Math.round(place.top)].join();
   const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+
+  function relax() {
+    for (const item of document.querySelectorAll("[data-list] > *, [data-steady]")) item.style.minHeight = "";
+  }
 
   function keepOrder(fresh) {
     for (const list of document.querySelectorAll("[data-list]")) {
@@ -43,6 +51,7 @@ const mergeSteadily = (() => {
 
   const callbacks = {
     beforeNodeMorphed(old, fresh) {
+      if (old.matches?.(".menu[open]")) return false;
       if (!old.id || old.id !== fresh.id) return true;
       if (!("gone" in fresh.dataset)) {
         old.inert = false;
@@ -50,38 +59,60 @@ const mergeSteadily = (() => {
       }
       old.dataset.gone = "";
       old.inert = true;
-      for (const control of old.querySelectorAll("button, input")) Object.assign(control, { disabled: true, checked: false });
+      for (const control of old.querySelectorAll("button, input"))
+        Object.assign(control, { disabled: true, checked: false });
       return false;
     },
-    beforeAttributeUpdated: (name) => !["open", "style", "data-changed"].includes(name),
+    beforeAttributeUpdated: (name) => !KEPT_ATTRIBUTES.includes(name),
   };
 
-  document.addEventListener("click", (event) => {
-    const button = event.target.closest("[data-changed]");
-    if (!button) return;
-    if (!warnedAt.has(button)) warnedAt.set(button, event.timeStamp);
-    if (event.timeStamp - warnedAt.get(button) >= SECOND_PRESS_MS) return;
-    event.preventDefault();
-    document.getElementById("changed").hidden = false;
-  }, true);
+  document.addEventListener(
+    "click",
+    (event) => {
+      const button = event.target.closest("[data-changed]");
+      if (!button) return;
+      if (!warnedAt.has(button)) warnedAt.set(button, event.timeStamp);
+      if (event.timeStamp - warnedAt.get(button) >= SECOND_PRESS_MS) return;
+      event.preventDefault();
+      document.getElementById("changed").hidden = false;
+    },
+    true,
+  );
   addEventListener("resize", () => {
     if (document.body.dataset.width === `${innerWidth}`) return; // a phone's address bar changes only the height
     document.body.dataset.width = innerWidth;
-    for (const item of document.querySelectorAll("[data-list] > *, [data-steady]")) item.style.minHeight = "";
+    relax();
   });
+  for (const name of ["pointermove", "pointerdown", "keydown", "scroll"])
+    addEventListener(name, () => (touchedAt = Date.now()), { passive: true });
   document.body.dataset.width = innerWidth;
 
-  return (live, fresh) => {
+  // After the person's own action or choice, the page may move.
+  function replace(live, fresh, keepTyped) {
+    const isKept = (old) =>
+      old.matches?.(`#plot, #log, #pause${keepTyped ? ", [data-edited], input:checked, #select-all" : ""}`);
+    relax();
+    places.clear();
+    const own = {
+      beforeNodeMorphed: (old, node) => !(old.id && old.id === node.id && isKept(old)),
+      beforeAttributeUpdated: (name) => name !== "open",
+    };
+    Idiomorph.morph(live, fresh, { callbacks: own });
+  }
+
+  function merge(live, fresh) {
+    const isIdle = Date.now() - touchedAt > IDLE_MS;
     const steady = [...document.querySelectorAll("[data-list] > *, [data-steady]")];
     const heights = steady.map((item) => item.getBoundingClientRect().height);
     steady.forEach((item, index) => (item.style.minHeight = `${heights[index]}px`));
     const before = measure("#live :is(a, button, input, select, summary)");
     for (const place of before) if (place.does) places.set(key(place), place);
     const scrolled = scrollY;
-    keepOrder(fresh);
+    if (isIdle) relax();
+    else keepOrder(fresh);
     Idiomorph.morph(live, fresh, { callbacks });
 
-    const after = measure(ACTING);
+    const after = measure(`#live ${ACTING}`); // a dialog lies over the page, and no update changes it
     const earlier = new Set([...places.values(), ...before]);
     const shift = scrollY - scrolled; // the browser scrolls to keep the visible content in place
     for (const place of earlier) Object.assign(place, { top: place.top + shift, bottom: place.bottom + shift });
@@ -90,7 +121,10 @@ const mergeSteadily = (() => {
       const same = before.some((old) => old.control === place.control && old.does === place.does);
       if (same && unchanged.has(key(place))) continue;
       warnedAt.delete(place.control);
-      if ([...earlier].some((old) => old.does !== place.does && overlap(old, place))) place.control.dataset.changed = "";
+      if ([...earlier].some((old) => old.does !== place.does && overlap(old, place)))
+        place.control.dataset.changed = "";
     }
-  };
+  }
+
+  return { merge, replace };
 })();

@@ -9,7 +9,7 @@ import pytest
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
+from fleetwarden.domain.releases.versions import SIDE_EFFECT
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PROBE, not_on_podman
 

@@ -13,7 +13,7 @@ from fleetwarden.adapters.substrates.docker.compose.copied_files import read_fil
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import converge
-from fleetwarden.domain.rollouts.versions import not_up
+from fleetwarden.domain.releases.versions import not_up
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import container
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN, not_on_podman
@@ -241,14 +241,18 @@ def test_a_rollback_uses_the_image_id_after_the_tag_has_moved(bench, rig):
 
 @pytest.mark.parametrize(
     ("instruction", "evidence"),
-    [("CMD echo bad release; exit 3", "bad release"), ("RUN touch /tmp/broken", "health"), ('CMD ["/nope"]', "/nope")],
+    [
+        ("CMD echo bad release; exit 3", "bad release"),
+        ("RUN touch /tmp/broken", "health"),
+        pytest.param('CMD ["/nope"]', "/nope", marks=pytest.mark.deep),
+    ],
 )
 def test_a_broken_image_leaves_the_old_containers_running(bench, rig, instruction, evidence):
     _, names = rig.compose("web", replicas=2, restart="always", volumes=["/own"])
     before = rig.inspect(".Id}} {{.HostConfig.RestartPolicy.Name", *names), rig.started(names[1]), rig.volumes()
     outcome = bench.act(Kind.DEPLOY, bench.service(), version=rig.build("localhost/bad:1", instruction))
     assert not_up(outcome), outcome
-    assert evidence in outcome.detail
+    assert evidence in f"{outcome.detail} {outcome.output}"
     assert rig.names() == names
     assert (
         rig.inspect(".Id}} {{.HostConfig.RestartPolicy.Name", *names),
@@ -277,7 +281,7 @@ def test_a_missing_image_changes_nothing(bench, rig):
     ("fields", "message"),
     [
         ({"ports": ["8099:8080"]}, "fixed host port 8099"),
-        ({"container_name": "shop"}, "container_name"),
+        pytest.param({"container_name": "shop"}, "container_name", marks=pytest.mark.deep),
         pytest.param(
             {"networks": {"back": {"ipv4_address": "10.99.0.77"}}},
             "fixed IP address",

@@ -178,6 +178,7 @@ def test_an_owner_of_a_shared_network_is_observed_and_not_recreated(bench, rig):
     assert bench.act(Kind.DEPLOY, service, version=NEXT_IMAGE).code == "unsupported"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("verb", "script"), [("stop", None), ("stop", "exec sleep 600"), ("kill", None)])
 def test_a_manual_stop_is_not_a_failure(bench, rig, verb, script):
     service = container(bench, script=script)

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from fleetwarden.adapters.substrates.docker import discovery
+from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import converge
@@ -31,7 +32,7 @@ def test_an_awaited_job_is_reported_and_rerun_only_on_request(bench, rig):
     service = bench.service()
     eventually(lambda: "job failed: exited with code 1" in bench.see(service).detail)
     assert [entry["name"] for entry in bench.provider.discover("docker", bench.environment, {}).services] == ["web-web"]
-    assert "fleetwarden action propose restart web" in repair(bench, service, replica="web-web-1").detail
+    assert repair(bench, service, replica="web-web-1").code == "on_request_only"
     assert runs(rig, "web-web-1") == 1
     for count in (2, 3):
         assert bench.act(Kind.RESTART, service).ok
@@ -41,7 +42,8 @@ def test_an_awaited_job_is_reported_and_rerun_only_on_request(bench, rig):
 
 
 @pytest.mark.parametrize(
-    ("others", "label", "rerun"), [("always", "", False), ("no", "", True), ("always", "false", True)]
+    ("others", "label", "rerun"),
+    [("always", "", False), ("no", "", True), pytest.param("always", "false", True, marks=pytest.mark.deep)],
 )
 def test_a_short_run_without_the_restart_policy_of_its_project_is_a_job(bench, rig, others, label, rerun):
     init = {"command": ["sh", "-c", "mkdir /ran && exit 1; sleep 600"], "labels": {"fleetwarden.job": label}}
@@ -66,7 +68,7 @@ def test_a_selector_keeps_a_dependency_that_is_between_two_runs(bench, rig):
     ("db", "served_after", "needed"),
     [
         ({"volumes": ["/data"]}, 0, ["web-db"]),
-        ({"volumes": ["/data"], "restart": "unless-stopped"}, 10**12, ["web-db"]),
+        pytest.param({"volumes": ["/data"], "restart": "unless-stopped"}, 10**12, ["web-db"], marks=pytest.mark.deep),
         ({}, 0, None),
     ],
 )
@@ -152,3 +154,15 @@ def test_a_job_that_an_engine_restart_interrupts_is_not_run_again(bench, rig):
     eventually(lambda: "shutdown of the engine" in bench.see(service).detail)
     assert converge(service, bench.see(service)).kind is Kind.RESTART
     assert repair(bench, service).code == "on_request_only"
+
+
+def test_the_evidence_of_a_crash_ends_where_its_run_ended(bench, rig):
+    again = "sleep 0.5; seq 30; sleep 600"
+    crashes = ["sh", "-c", f"if mkdir /ran 2>/dev/null; then echo out of luck; exit 1; fi; {again}"]
+    stack(rig, "up", "--detach", web={"command": crashes, "restart": "always", "stop_grace_period": "1s"})
+    eventually(lambda: "30" in rig.docker("logs", "web-web-1").split())
+    service = bench.service()
+    bench.see(service)
+    captures = CaptureCollector({service.substrate: bench.substrate.evidence})
+    [crashed], [running] = (captures.of_replica(service, "web-web-1", crashed=each) for each in (True, False))
+    assert (crashed["lines"], running["lines"][-1]) == (["out of luck"], "30")

@@ -8,6 +8,7 @@ import pytest
 
 from fleetwarden.adapters.substrates.docker.diagnosis import diagnose
 from fleetwarden.domain.actions import Kind
+from fleetwarden.wording.outputs import observed_detail
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, repair
 from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
@@ -48,20 +49,24 @@ def test_a_hung_container_without_a_healthcheck_is_repaired_even_by_a_plane_that
         rig.make_unhealthy(name)
     with closing(DockerBench(tmp_path, rig)) as bench:
         service = checked(bench, **HTTP)
-        assert "HTTP 404" in wait_until(inside, bench, service, "down").detail
+        assert "HTTP 404" in observed_detail(wait_until(inside, bench, service, "down"))
         assert inside(lambda: repair(bench, service)).ok
         wait_until(inside, bench, service, "up")
     assert all(map(rig.answers, names))
 
 
 @pytest.mark.parametrize(
-    ("health", "detail"), [({"tcp": 8081}, "connection refused"), ({"command": ["absent"]}, "could not be run")]
+    ("health", "detail"),
+    [
+        ({"tcp": 8081}, "connection refused"),
+        pytest.param({"command": ["absent"]}, "could not be run", marks=pytest.mark.deep),
+    ],
 )
 def test_a_check_that_has_never_passed_is_reported_and_restarts_nothing(bench, rig, inside, health, detail):
     rig.compose("web", replicas=1, probe=False, network_mode="bridge", stop_grace_period="1s")
     wait_until(inside, bench, checked(bench, tcp=8080), "up")
     mistyped, started = checked(bench, **health), rig.started("web-web-1")
-    assert detail in wait_until(inside, bench, mistyped, "down").detail
+    assert detail in observed_detail(wait_until(inside, bench, mistyped, "down"))
     assert "has never passed" in inside(lambda: repair(bench, mistyped)).detail
     assert rig.started("web-web-1") == started
     assert bench.see(bench.service()).status == "up"

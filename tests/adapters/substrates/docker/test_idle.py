@@ -136,6 +136,7 @@ def test_rollback_tags_are_checked_hourly_and_after_a_removal(passes, rig):
     assert own in tags()
 
 
+@pytest.mark.deep
 def test_slow_image_lookups_are_spread_over_several_passes(passes, rig, proxy):
     def slow(_method, path):
         passes.clock.advance(IMAGES_S * path.startswith("/images"))
@@ -161,6 +162,7 @@ def test_an_image_is_read_again_after_it_has_changed(passes, rig):
     rig.docker("rmi", "localhost/idle:1")
 
 
+@pytest.mark.deep
 def test_an_idle_stream_is_renewed_without_waking_any_service(passes, rig, proxy, monkeypatch):
     for module in (engine, events):
         monkeypatch.setattr(module, "STREAM_IDLE_S", 6)  # which also limits the wait for a busy engine's response

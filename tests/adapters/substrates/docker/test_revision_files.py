@@ -11,7 +11,7 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.rollouts.restoring import cannot_restore
+from fleetwarden.domain.releases.restoring import cannot_restore
 from fleetwarden.testing import FakeClock
 from tests.histories.guarantees.simulated.compose import Compose
 from tests.histories.guarantees.simulated.engine import Registry, refusal

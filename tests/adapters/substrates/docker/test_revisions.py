@@ -11,8 +11,8 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, Presence
 from fleetwarden.domain.reconciliation.impact import summary_of, with_impact
 from fleetwarden.domain.reconciliation.planner import converge
-from fleetwarden.domain.rollouts.restoring import cannot_restore
-from fleetwarden.domain.rollouts.revisions import to_run
+from fleetwarden.domain.releases.restoring import cannot_restore
+from fleetwarden.domain.releases.revisions import to_run
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.adapters.substrates.docker.test_containers import compose, succeeds

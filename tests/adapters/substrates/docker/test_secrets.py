@@ -64,7 +64,7 @@ def test_the_passwords_of_a_mounted_file_and_a_health_check_are_masked(bench, ri
     service = bench.service()
     assert output(bench, service) == ["cannot parse config.yml near production ***"]
     eventually(lambda: "failed" in bench.see(service).instances[0].detail)
-    assert bench.see(service).instances[0].detail.endswith("production: ping -uroot -p*** failed, ***")
+    assert bench.see(service).instances[0].output.endswith("production: ping -uroot -p*** failed, ***")
 
 
 @pytest.mark.parametrize("on_host", [True, False])

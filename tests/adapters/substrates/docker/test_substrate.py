@@ -11,6 +11,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.planner import converge, still_needed
+from fleetwarden.wording.outputs import observed_detail
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench, container
 from tests.docker_rig import NEXT_IMAGE, PODMAN, not_on_podman
@@ -129,7 +130,7 @@ def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
     service = container(
         bench, "--env=DB_PASSWORD=plum-orchard", *probe, script="seq 5; echo using $DB_PASSWORD; sleep 600"
     )
-    eventually(lambda: "denied" in bench.see(service).detail)
+    eventually(lambda: "denied" in observed_detail(bench.see(service)))
     [captured] = bench.substrate.evidence.capture(service, None, lines_max=2, bytes_max=1000)
     assert (captured.lines[0], captured.lines[1][:5], captured.cut) == ("5", "using", True)
     assert "plum-orchard" not in repr((captured, bench.see(service)))
@@ -145,6 +146,7 @@ def test_the_store_and_the_socket_proxy_are_protected(bench, rig, proxy):
     assert "socket proxy" in bench.act(Kind.RESTART, relay).detail
 
 
+@pytest.mark.deep
 @not_on_podman("has no cgroup controllers in its rig")
 def test_out_of_memory_is_named(bench):
     service = container(
@@ -162,6 +164,7 @@ def test_a_container_that_turns_unhealthy_while_it_shuts_down_is_left_alone(benc
     eventually(lambda: "stopping" in converge(service, bench.see(service)).reason)
 
 
+@pytest.mark.deep
 @not_on_podman("has no cgroup controllers in its rig")
 def test_usage_tells_a_busy_container_from_an_idle_one(bench):
     container(bench, name="idle")
@@ -176,7 +179,7 @@ def test_usage_tells_a_busy_container_from_an_idle_one(bench):
         return idle.cpu_percent < 1 and 5 < busy.cpu_percent < 30 and 0 < idle.ram_bytes < 50e6
 
     eventually(measured)
-    [own] = bench.substrate.replica_usage(services[1]).replicas
+    [own] = bench.substrate.replica_usage(services[1:2])[services[1].name].replicas
     assert (own.id, own.cpu_percent) == (bench.see(services[1]).instances[0].id, None)  # its interval is separate
 
 
@@ -190,7 +193,7 @@ def test_secret_files_are_masked_in_logs_and_in_the_output_of_a_health_check(ben
     options += [f"--health-cmd={prints}; false", "--health-interval=200ms", "--health-retries=1"]
     service = container(bench, *options, script=f"{prints}; sleep 600")
     eventually(lambda: "health check failed" in bench.see(service).detail)
-    assert "production *** *** ***" in bench.see(service).detail
+    assert "production *** *** ***" in observed_detail(bench.see(service))
     rig.docker("restart", "-t", "0", "app")
     rig.docker("kill", "app")
     [replica] = bench.substrate.evidence.capture(service, None, lines_max=5, bytes_max=1000)

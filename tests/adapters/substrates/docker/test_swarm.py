@@ -106,6 +106,7 @@ def test_a_task_that_swarm_must_not_restart_runs_again_only_on_request(bench, ri
     await_version(bench, service, IMAGE, 1)
 
 
+@pytest.mark.deep
 def test_a_swarm_job_is_reported_and_rerun_only_on_request(bench, rig, tmp_path):
     options = ["--detach", "--name=web", "--mode=replicated-job", "--restart-condition=none", "--no-resolve-image"]
     options.append(f"--mount=type=bind,source={tmp_path},target=/work")
@@ -119,6 +120,7 @@ def test_a_swarm_job_is_reported_and_rerun_only_on_request(bench, rig, tmp_path)
     assert (tmp_path / "runs").read_text().split() == ["run", "run"]
 
 
+@pytest.mark.deep
 def test_unschedulable_tasks_and_zero_replicas_are_not_failures(bench, rig):
     service = swarm(bench, "--replicas-max-per-node=1", replicas=1)
     rig.docker("service", "scale", "--detach", "web=3")
@@ -132,7 +134,14 @@ def test_unschedulable_tasks_and_zero_replicas_are_not_failures(bench, rig):
     ("option", "replicas", "kind", "params", "code"),
     [
         ("--quiet", None, Kind.SCALE, {"replicas": 2}, "not_scalable"),
-        ("--publish=mode=host,published=8099,target=8080", 1, Kind.SCALE, {"replicas": 2}, "not_scalable"),
+        pytest.param(
+            "--publish=mode=host,published=8099,target=8080",
+            1,
+            Kind.SCALE,
+            {"replicas": 2},
+            "not_scalable",
+            marks=pytest.mark.deep,
+        ),
         ("--quiet", 1, Kind.DEPLOY, {"version": "localhost/absent:1"}, "image_missing"),
         ("--update-failure-action=continue", 1, Kind.DEPLOY, {"version": NEXT_IMAGE}, "unsafe_update"),
         ("--label=fleetwarden.protected=True", 1, Kind.STOP, {}, "self_target"),
@@ -142,10 +151,11 @@ def test_an_action_that_cannot_work_writes_nothing(bench, proxy, option, replica
     assert (bench.act(kind, swarm(bench, option, replicas=replicas), **params).code, proxy.writes) == (code, [])
 
 
+@pytest.mark.deep
 def test_usage_is_not_reported_if_some_tasks_are_on_other_nodes(bench, rig, proxy):
     service = swarm(bench, "--reserve-cpu=0.1")
     assert [replica.cpu_request_percent for replica in bench.substrate.usage([service])["web"].replicas] == [10, 10]
-    measured = bench.substrate.replica_usage(service).replicas
+    measured = bench.substrate.replica_usage([service])[service.name].replicas
     assert {replica.id for replica in measured} == {replica.id for replica in bench.see(service).instances}
     task = min(rig.tasks("web"))  # a manager answers 404 for the containers of other nodes, as for a removed one
     proxy.fault = lambda _, path: task in path and rig.docker("rm", "--force", task)
@@ -160,6 +170,7 @@ def test_an_update_that_swarm_pauses_is_down_even_if_its_tasks_exit_with_0(bench
     eventually(lambda: "update paused" in bench.see(service).detail)
 
 
+@pytest.mark.deep
 def test_a_followed_image_without_a_digest_on_another_node_is_not_called_a_local_build(bench, monkeypatch):
     service = replace(swarm(bench, replicas=1), follow=FollowBlock(track=Track.DIGEST))
     monkeypatch.setattr(Inventory, "inspect", lambda *_: None)  # an engine has no container of another node

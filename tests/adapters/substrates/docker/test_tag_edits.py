@@ -2,7 +2,7 @@
 
 import pytest
 
-from fleetwarden.adapters.substrates.docker.compose.tag_edits import NotUtf8, tag_edits
+from fleetwarden.adapters.substrates.docker.compose.tag_edits import NotUtf8, missing_assignment, tag_edits
 
 OLD, NEW = "localhost:5000/app:v1.2-slim", "localhost:5000/app:v1.10-slim"
 BOM = "\ufeff"
@@ -58,6 +58,21 @@ def test_the_last_file_that_sets_the_image_is_edited():
 
 
 @pytest.mark.parametrize("web", ["{image: *image}", "{<<: *base}", f"{{image: &own '{OLD}'}}"])
-def test_an_anchor_is_not_edited(web):
+def test_a_tag_behind_an_anchor_is_edited_where_it_is_written(web):
     text = f"x-base: &base {{image: &image '{OLD}'}}\nservices: {{web: {web}}}"
-    assert list(tag_edits({"compose.yml": text.encode()}, {}, "web", OLD, NEW)) == []
+    edit = next(tag_edits({"compose.yml": text.encode()}, {}, "web", OLD, NEW))
+    assert edit.after.decode() == NEW.join(text.rsplit(OLD, 1))
+
+
+@pytest.mark.parametrize(
+    ("value", "env", "line"),
+    [
+        ("${HOST:-localhost:5000}/app:${TAG:-v1.2-slim}", b"", "TAG=v1.10-slim"),
+        ("localhost:5000/app:v${TAG-1.2}-slim", b"TZ=UTC", "TAG=1.10"),
+        ("localhost:5000/app:${TAG:-v1.2-slim}", b"TAG=v1.2-slim", ""),
+        (OLD, b"", ""),
+    ],
+)
+def test_a_tag_from_the_default_of_an_unset_variable_names_the_missing_line(value, env, line):
+    files = {"compose.yml": FILE.format(old=OLD, value=value).encode()}
+    assert missing_assignment(files, {".env": env}, "web", OLD, NEW) == line

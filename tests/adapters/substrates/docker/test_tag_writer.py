@@ -54,8 +54,18 @@ def project(bench, rig, tmp_path):
 
 @pytest.mark.parametrize(
     ("text", "name", "old", "new"),
-    [(PLAIN, "compose.yml", IMAGE, NEXT_IMAGE), (BY_VARIABLE, ".env", "TAG=1", "TAG=2")],
-    ids=["image", "variable"],
+    [
+        (PLAIN, "compose.yml", IMAGE, NEXT_IMAGE),
+        (BY_VARIABLE.replace(BASE, f"{BASE}, env_file: .env"), ".env", "TAG=1", "TAG=2"),
+        pytest.param(
+            f"x-i: &i {{image: '{IMAGE}'}}\nservices: {{web: {{<<: *i, {BASE}}}}}",
+            "compose.yml",
+            IMAGE,
+            NEXT_IMAGE,
+            marks=pytest.mark.deep,
+        ),
+    ],
+    ids=["image", "variable", "anchor"],
 )
 def test_compose_up_changes_nothing_after_a_deploy_and_its_rollback(project, text, name, old, new):
     project.create(text)
@@ -90,9 +100,7 @@ def link(project):
 
 
 OBSTACLES = {
-    "an anchor": (f"x-i: &i '{IMAGE}'\nservices: {{web: {{image: *i, {BASE}}}}}", None),
     "uses the same value": (BY_VARIABLE + f"  other: {{image: 'localhost/busybox:${{TAG}}', {BASE}}}\n", None),
-    "such as an env_file": (BY_VARIABLE.replace(BASE, f"{BASE}, env_file: .env"), None),
     "is a link": (PLAIN, link),
     "is read-only": (PLAIN, lambda project: project.file.chmod(0o444)),
     "the project staging": (PLAIN, lambda project: project.up("staging")),
@@ -108,19 +116,20 @@ def test_any_other_file_is_left_as_it_is_with_a_warning(project, reason):
         prepare(project)
     original = project.contents()
     detail = project.act(Kind.DEPLOY, NEXT_IMAGE)
-    file = project.env if reason in ("uses the same value", "such as an env_file") else project.file
-    assert (reason in detail, f"put {NEXT_IMAGE} into {file}" in detail) == (True, True), detail
+    edit = f"set TAG=2 in {project.env}" if "TAG" in text else f"put {NEXT_IMAGE} into {project.file}"
+    assert (reason in detail, edit in detail) == (True, True), detail
     assert project.contents() == original
 
 
 def test_an_edit_by_a_person_during_the_write_is_kept(project, monkeypatch):
     def resolve_and_edit(*arguments):
         resolved = resolve(*arguments)
-        project.env.write_text("TAG=1\nMINE=kept\n")
+        edits.append(f"TAG=1\nMINE={len(edits)}\n".encode())
+        project.env.write_bytes(edits[-1])
         return resolved
 
     project.create(BY_VARIABLE)
-    resolve = ComposeFiles.project
+    resolve, edits = ComposeFiles.project, []
     monkeypatch.setattr(ComposeFiles, "project", resolve_and_edit)
     assert "was edited meanwhile" in project.act(Kind.DEPLOY, NEXT_IMAGE)
-    assert project.contents() == {"compose.yml": BY_VARIABLE.encode(), ".env": b"TAG=1\nMINE=kept\n"}
+    assert project.contents() == {"compose.yml": BY_VARIABLE.encode(), ".env": edits[-1]}

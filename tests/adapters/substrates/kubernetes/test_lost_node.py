@@ -11,8 +11,8 @@ from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.adapters.substrates.kubernetes.status import observation
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.rollouts.surroundings import Streak, after_observation
-from fleetwarden.domain.rollouts.watch import DeployWatch, WatchStatus, probe_observation, verdict
+from fleetwarden.domain.watches.surroundings import Streak, after_observation
+from fleetwarden.domain.watches.watch import DeployWatch, WatchStatus, probe_observation, verdict
 from tests.adapters.substrates.kubernetes.test_usage import at
 
 NOW = int(datetime.fromisoformat(at(100)).timestamp()) * SECOND

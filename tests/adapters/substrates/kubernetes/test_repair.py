@@ -52,7 +52,7 @@ def budget(kube, healthy, **spec):
 def test_only_the_unready_pod_is_replaced_and_within_its_budget(bench, kube, role):
     if role == "released":
         name = f"plane.{kube.name}"
-        rules = [rule for rule in kube.get(name, "Role")["rules"] if rule["verbs"] != ["create"]]
+        rules = [rule for rule in kube.get(name, "Role")["rules"] if rule["resources"] != ["events"]]
         kube.patch({"rules": rules}, name, "Role")
     kube.create(container=PROBED, **RECREATE)
     service, before = bench.declare(), uids(kube)

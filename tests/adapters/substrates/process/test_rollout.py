@@ -15,7 +15,7 @@ import pytest
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, Presence, Service, VersionSpec
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.releases import versions
 from tests.adapters.substrates.process.yard import SLEEPER, Yard, eventually, free_ports, pid_of, python
 
 START, STOP, RESTART, SCALE, DEPLOY, ROLLBACK = (

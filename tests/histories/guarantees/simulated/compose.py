@@ -149,7 +149,8 @@ class Container:
             return False
         if self.health:
             return self.health.status == "healthy"
-        return self.process.responds if self.process.application.shape.probed_by else self.state == "running"
+        shape = self.process.application.shape
+        return self.process.responds if shape.probed_by or shape.listens else self.state == "running"
 
     @property
     def networks(self):
@@ -570,8 +571,8 @@ class Compose(Engine):
     def list_on_host(self, command):
         if command[3].startswith("/srv/secrets/"):
             return b"ef53\norchard"
-        application = self.applications[command[3].rpartition("/")[2]]
-        is_there = application.shape.visible and application.stray_data != "moved"
+        application = self.applications.get(command[3].rpartition("/")[2])
+        is_there = application is not None and application.shape.visible and application.stray_data != "moved"
         return self.listing(self.of(application.shape.name)[-1]) if is_there else b""
 
     def listing(self, container):

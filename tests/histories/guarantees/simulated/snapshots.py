@@ -89,14 +89,20 @@ class Copier(Task):
     def _copy(self, repeat):
         self.target.setdefault("writes", {}).setdefault(repeat, set(self.data.writes))
 
+    def take(self):
+        """Copy the data as it is now, and return the copier's facts."""
+        self.target.setdefault("schema", self.data.schema)
+        self.target.setdefault("newest", self.data.newest)
+        self._copy("0")
+        return json.loads(self.output())
+
     def tick(self, now):
         if now < self.started_at + (1 if self.kind == "check" else TASK_S) or self.state != "running":
             return
         super().tick(now)
         if self.kind == "copy":
-            self.target.setdefault("schema", self.data.schema)
-            self.target.setdefault("newest", self.data.newest)
-            self._copy("0")
+            self.take()
+            self.data.undone = set()  # an update with a copy of its own may try an undone build again
         elif self.kind == "restore":
             self.code = DIFFERS if self.data.writes else 0
             self.data.writes |= self.source["writes"]["0"]

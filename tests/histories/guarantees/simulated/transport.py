@@ -12,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.actions import background
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose import compose_files
-from fleetwarden.adapters.substrates.docker.data import saved_files
+from fleetwarden.adapters.substrates.docker.data import databases, saved_files, snapshot_tasks
 from fleetwarden.adapters.substrates.docker.observation import endpoint, port_probes
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.workloads import folder_listing
@@ -20,6 +20,7 @@ from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.history import ProbeResult
 from tests.histories.guarantees.simulated import engine as simulated
 from tests.histories.guarantees.simulated.engine import refusal
+from tests.histories.guarantees.simulated.snapshots import Copier
 
 REPLAYED_S = 200  # the engine keeps 256 events, and each probe makes three
 
@@ -124,15 +125,32 @@ class Transport:
             patch.object(endpoint, "EventWatcher", self._connect),
             patch.object(background, "Thread", InlineThread),
             patch.object(helper_containers, "helper_image", lambda _: "helper"),
-            patch.object(helper_containers, "run", lambda *_: ({}, "")),  # a snapshot's volume stands for its files
+            patch.object(helper_containers, "run", self._run_helper),
+            patch.object(snapshot_tasks, "Thread", InlineThread),
+            patch.object(databases, "_is_server", lambda _: False),  # its databases stand for shared ones
             patch.object(saved_files, "save", lambda *_: ""),
-            patch.object(port_probes, "is_probed", lambda _: False),  # its containers have no ports
+            patch.object(port_probes, "is_probed", self._listens),
+            patch.object(port_probes.PortProbes, "_begin", lambda _probes, _container, work: work()),
+            patch.object(port_probes.PortProbes, "_probe", self._probe_ports),
             patch.object(folder_listing, "_run", getattr(self.engine, "list_on_host", None)),
             patch.object(compose_files, "Thread", InlineThread),
             patch.object(probes.ProbePool, "submit", _submit),
             patch.object(probes, "http_probe", self._probe),
             patch.object(probes, "has_route", self._has_route, create=True),  # released versions have none
         )
+
+    def _listens(self, service):
+        application = getattr(self.engine, "applications", {}).get(service.name)  # recorded replies have none
+        return application is not None and application.shape.listens
+
+    def _probe_ports(self, container, *_, **__):
+        process = next(each.process for each in self.engine.containers if each.id == container.id)
+        ports = {"80": 500 if process.build.behaviour == "errors" else 200} if process.responds else {}
+        return {"ports": ports, "listened": process.responds} if process.alive else {}
+
+    def _run_helper(self, _engine, name, body, _timeout_s):
+        """A snapshot's volume stands for its files, so only a helper that takes a copy has anything to do."""
+        return Copier(self.engine, name, body).take() if body["Entrypoint"][-1] == "take" else {}, ""
 
     def discovery_patches(self):
         yield patch("fleetwarden.adapters.substrates.docker.discovery.Engine", lambda *_, **__: Client(self))

@@ -25,6 +25,7 @@ from fleetwarden.adapters.notifications.webhook import Webhook
 from fleetwarden.app import bootstrap
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.events.operations import Delivery
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.settings import load_settings
 from fleetwarden.app.updates import setup as updates
@@ -44,6 +45,7 @@ from tests.histories.guarantees.simulated.application import applications
 from tests.histories.guarantees.simulated.compose import Compose
 from tests.histories.guarantees.simulated.engine import Registry, reference_of
 from tests.histories.guarantees.simulated.host_clock import HostClock
+from tests.histories.guarantees.simulated.monitoring import Monitoring
 from tests.histories.guarantees.simulated.processes import Processes
 from tests.histories.guarantees.simulated.snapshots import writes_in
 from tests.histories.guarantees.simulated.swarm import Swarm
@@ -87,6 +89,8 @@ class SimulatedWorld(ExitStack):
         self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
         self.managed, self.twin = self._platform(self.interruptions), self._platform([])
         self._transport, self._writable, self._busy_until = Transport(self.managed), True, 0
+        self._monitoring = Monitoring(self)
+        self.requests = self._monitoring.requests
         self._power_cut_at = None  # unless the plane stops a container before
         self._declared, self._due = {shape.name: Build() for shape in story.shapes}, {}
         self.folder = Path(tempfile.mkdtemp(dir=_MEMORY))
@@ -204,6 +208,10 @@ class SimulatedWorld(ExitStack):
                 self._run_passes(periodic=self.now() >= end - 0.0001)
             if self._power_cut_at is not None and (self.now() >= self._power_cut_at or not self.managed.powered):
                 self._cut_power()
+        self._monitoring.tick()
+
+    def send_alert(self, body):
+        self.plane.events.take(local_admin(), Delivery(body=json.dumps(body).encode()))
 
     def _cut_power(self):
         """The plane shuts down without its engine, so it completes nothing."""

@@ -588,3 +588,42 @@
     - {at: 3, kind: release, service: web, value: good}
     - {at: 17, kind: stop, service: db, lasts_s: 200}
     - {at: 400, kind: release, service: web, value: mute}
+910039:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, restart_policy: false, released_by: follow}
+    - {name: web, volume: true, needs: db, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: web, probed_by: '', released_by: follow, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 34, kind: store_outage, lasts_s: 10}
+    - {at: 68, kind: hang, service: web}
+    - {at: 85, kind: failing_starts, service: web, lasts_s: 400}
+    - {at: 90, kind: release, service: web, value: good}
+  needs_approval: [restart, rollback]
+910024:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, restart_policy: false, released_by: follow}
+    - {name: web, volume: true, needs: db, probed_by: plane, released_by: follow, rollout: [[jobs, run], [snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: web, probed_by: '', released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, volume: true, needs: db, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: good}
+    - {at: 16, kind: stop, service: queue, lasts_s: 30}
+    - {at: 111, kind: prune}
+7700:
+  platform: compose
+  shapes:
+    - {name: web, database: 'DATABASE_URL=postgres://elsewhere/app', released_by: follow, rollout: [[jobs, run]]}
+    - {name: queue, database: 'DATABASE_URL=postgres://elsewhere/app', released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, database: 'DATABASE_URL=postgres://elsewhere/app', probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+  events:
+    - {at: 3, kind: release, service: web, value: good}
+    - {at: 150, kind: failing_starts, service: queue, lasts_s: 480}
+    - {at: 300, kind: crash_all, service: queue, value: 1}
+    - {at: 400, kind: release, service: web, value: good}
+    - {at: 600, kind: restore, service: queue, value: ''}

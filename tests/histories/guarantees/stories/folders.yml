@@ -238,7 +238,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: release, service: web, value: good}
-  repeats: false
 31:
   platform: compose
   shapes:
@@ -246,7 +245,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: hang, service: web}
-  repeats: false
 32:
   platform: compose
   shapes:
@@ -254,7 +252,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: crash, service: web, value: 1}
-  repeats: false
 33:
   platform: compose
   shapes:
@@ -262,7 +259,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: load, service: web, value: 40}
-  repeats: false
 34:
   platform: compose
   shapes:
@@ -271,7 +267,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: crash, service: web, value: 1}
-  repeats: false
 35:
   platform: compose
   shapes:
@@ -280,7 +275,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: hang, service: web}
-  repeats: false
 36:
   platform: compose
   shapes:
@@ -289,7 +283,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: copy_out, service: web}
     - {at: 90, kind: release, service: web, value: good}
-  repeats: false
 37:
   platform: compose
   shapes:
@@ -298,7 +291,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: copy_out, service: web}
     - {at: 90, kind: hang, service: web}
-  repeats: false
 38:
   platform: compose
   shapes:
@@ -307,7 +299,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: copy_out, service: web}
     - {at: 90, kind: crash, service: web, value: 1}
-  repeats: false
 39:
   platform: compose
   shapes:
@@ -316,7 +307,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: copy_out, service: web}
     - {at: 90, kind: load, service: web, value: 40}
-  repeats: false
 40:
   platform: compose
   shapes:
@@ -326,7 +316,6 @@
     - {at: 60, kind: copy_out, service: web}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: crash, service: web, value: 1}
-  repeats: false
 41:
   platform: compose
   shapes:
@@ -336,7 +325,6 @@
     - {at: 60, kind: copy_out, service: web}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: hang, service: web}
-  repeats: false
 42:
   platform: compose
   shapes:
@@ -345,7 +333,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: refill, service: web}
     - {at: 90, kind: release, service: web, value: good}
-  repeats: false
 43:
   platform: compose
   shapes:
@@ -354,7 +341,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: refill, service: web}
     - {at: 90, kind: hang, service: web}
-  repeats: false
 44:
   platform: compose
   shapes:
@@ -363,7 +349,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: refill, service: web}
     - {at: 90, kind: crash, service: web, value: 1}
-  repeats: false
 45:
   platform: compose
   shapes:
@@ -372,7 +357,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 60, kind: refill, service: web}
     - {at: 90, kind: load, service: web, value: 40}
-  repeats: false
 46:
   platform: compose
   shapes:
@@ -382,7 +366,6 @@
     - {at: 60, kind: refill, service: web}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: crash, service: web, value: 1}
-  repeats: false
 47:
   platform: compose
   shapes:
@@ -392,7 +375,6 @@
     - {at: 60, kind: refill, service: web}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: hang, service: web}
-  repeats: false
 48:
   platform: compose
   shapes:
@@ -400,7 +382,6 @@
   events:
     - {at: 50, kind: drain, service: web}
     - {at: 90, kind: release, service: web, value: good}
-  repeats: false
 49:
   platform: compose
   shapes:
@@ -408,7 +389,6 @@
   events:
     - {at: 50, kind: drain, service: web}
     - {at: 90, kind: hang, service: web}
-  repeats: false
 50:
   platform: compose
   shapes:
@@ -416,7 +396,6 @@
   events:
     - {at: 50, kind: drain, service: web}
     - {at: 90, kind: crash, service: web, value: 1}
-  repeats: false
 51:
   platform: compose
   shapes:
@@ -424,7 +403,6 @@
   events:
     - {at: 50, kind: drain, service: web}
     - {at: 90, kind: load, service: web, value: 40}
-  repeats: false
 52:
   platform: compose
   shapes:
@@ -433,7 +411,6 @@
     - {at: 50, kind: drain, service: web}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: crash, service: web, value: 1}
-  repeats: false
 53:
   platform: compose
   shapes:
@@ -442,7 +419,6 @@
     - {at: 50, kind: drain, service: web}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: hang, service: web}
-  repeats: false
 54:
   platform: compose
   shapes:
@@ -450,7 +426,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: release, service: web, value: good}
-  repeats: false
 55:
   platform: compose
   shapes:
@@ -458,7 +433,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: hang, service: web}
-  repeats: false
 56:
   platform: compose
   shapes:
@@ -466,7 +440,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: crash, service: web, value: 1}
-  repeats: false
 57:
   platform: compose
   shapes:
@@ -474,7 +447,6 @@
   events:
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: load, service: web, value: 40}
-  repeats: false
 58:
   platform: compose
   shapes:
@@ -483,7 +455,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: crash, service: web, value: 1}
-  repeats: false
 59:
   platform: compose
   shapes:
@@ -492,7 +463,6 @@
     - {at: 50, kind: stray_data, service: web, lasts_s: .inf, value: moved}
     - {at: 90, kind: release, service: web, value: good}
     - {at: 300, kind: hang, service: web}
-  repeats: false
 60:
   platform: compose
   shapes:

@@ -62,7 +62,6 @@
     - {at: 3, kind: release, service: web, value: crash}
     - {at: 35, kind: stop, service: db, lasts_s: 100}
   needs_approval: [rollback]
-  repeats: false
 7:
   platform: compose
   shapes:
@@ -72,7 +71,6 @@
     - {at: 3, kind: stop, service: db, lasts_s: 100}
     - {at: 148, kind: release, service: web, value: crash}
   needs_approval: [rollback]
-  repeats: false
 8:
   platform: compose
   shapes:
@@ -82,7 +80,6 @@
     - {at: 3, kind: release, service: web, value: late}
     - {at: 71, kind: vote, service: web, value: grant}
   needs_approval: [rollback]
-  repeats: false
 9:
   platform: compose
   shapes:
@@ -92,7 +89,6 @@
     - {at: 3, kind: release, service: web, value: mute}
     - {at: 1006, kind: rollout, service: web, value: pause}
   needs_approval: [rollback]
-  repeats: false
 10:
   platform: compose
   shapes:
@@ -102,7 +98,6 @@
     - {at: 3, kind: release, service: web, value: good}
     - {at: 40, kind: rollout, service: web, value: abort}
   needs_approval: [rollback]
-  repeats: false
 11:
   platform: compose
   shapes:
@@ -112,7 +107,6 @@
     - {at: 3, kind: failing_starts, service: web, lasts_s: 210, value: mute}
     - {at: 206, kind: stop, service: web, lasts_s: 20}
   needs_approval: [rollback]
-  repeats: false
 15:
   platform: compose
   shapes:
@@ -140,7 +134,6 @@
     - {at: 3, kind: release, service: web, value: late}
     - {at: 68, kind: vote, service: web, value: grant}
   needs_approval: [rollback]
-  repeats: false
 21:
   platform: compose
   shapes:
@@ -150,7 +143,6 @@
     - {at: 3, kind: release, service: web, value: mute}
     - {at: 1003, kind: rollout, service: web, value: pause}
   needs_approval: [rollback]
-  repeats: false
 22:
   platform: compose
   shapes:
@@ -160,7 +152,6 @@
     - {at: 3, kind: release, service: web, value: good}
     - {at: 43, kind: rollout, service: web, value: abort}
   needs_approval: [rollback]
-  repeats: false
 23:
   platform: compose
   shapes:
@@ -170,7 +161,6 @@
     - {at: 3, kind: failing_starts, service: web, lasts_s: 210, value: mute}
     - {at: 203, kind: stop, service: web, lasts_s: 20}
   needs_approval: [rollback]
-  repeats: false
 24:
   platform: compose
   shapes:
@@ -198,7 +188,6 @@
     - {at: 3, kind: release, service: web, value: good}
     - {at: 46, kind: rollout, service: web, value: abort}
   needs_approval: [rollback]
-  repeats: false
 35:
   platform: compose
   shapes:
@@ -208,4 +197,3 @@
     - {at: 3, kind: failing_starts, service: web, lasts_s: 210, value: mute}
     - {at: 200, kind: stop, service: web, lasts_s: 20}
   needs_approval: [rollback]
-  repeats: false

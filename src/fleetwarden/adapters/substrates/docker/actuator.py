@@ -18,8 +18,8 @@ from fleetwarden.adapters.substrates.stepping import run_to_end
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["DockerActuator"]

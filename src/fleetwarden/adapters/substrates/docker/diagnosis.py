@@ -27,6 +27,7 @@ from fleetwarden.domain.redaction import withheld
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.sets import left_behind
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice, KeepAdvice
+from fleetwarden.wording.sentences import say
 
 __all__ = ["diagnose"]
 
@@ -98,7 +99,7 @@ def _deploy_risks(
         and _has_changed_tag(service, first)
         and (outdated := outdated_file(service, first, declared))
     ):
-        yield KeepAdvice(f"{service.name}: {outdated}")
+        yield KeepAdvice(f"{service.name}: {say(outdated)}")
 
 
 def _has_changed_tag(service: Service, container: Container) -> bool:

@@ -129,7 +129,7 @@ class Leftovers:
 
     def _is_unique(self, selector: str, snapshot: Snapshot) -> bool:
         """Only the plane's record shows that the service has a copy's content. Another plane's copies have none."""
-        if snapshot.occasion in (Occasion.RESTORE, Occasion.REQUEST):
+        if snapshot.occasion in (Occasion.RESTORE, Occasion.REQUEST, Occasion.CRASH):
             return True
         is_recorded = self._state.knows_copy(selector, snapshot.id)
         return not is_recorded or self._state.copy_facts(selector, snapshot.id).unrestored

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from threading import Lock
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.followed_images import image_of_containers, image_of_swarm
 from fleetwarden.adapters.substrates.docker.actions.images import (
@@ -25,8 +25,11 @@ from fleetwarden.adapters.substrates.docker.actions.order import starts_first
 from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTHY_AGE_S, UNHEALTHY_AGE_S, RestorePoints
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
+from fleetwarden.adapters.substrates.docker.compose.named_images import shell_variable
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings, unrun_jobs
-from fleetwarden.adapters.substrates.docker.data.default_paths import snapshot_paths
+from fleetwarden.adapters.substrates.docker.data.crash_copies import CrashCopies
+from fleetwarden.adapters.substrates.docker.data.databases import probably_own, service_of
+from fleetwarden.adapters.substrates.docker.data.default_paths import copies_unasked, snapshot_paths
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import all_snapshots
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import with_missing_source
@@ -45,7 +48,7 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import (
     observe_vanished,
     record_stable,
 )
-from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, state_file
+from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, Vanished, state_file
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of, image_of, read_services
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
@@ -57,6 +60,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["DockerFleetObserver"]
 
+LOST_AFTER_S = 5.0
 IMAGES_S = 4.0  # of a pass's 10 s. The images of the remaining workloads are kept by later passes, or before an action
 
 
@@ -190,21 +194,19 @@ class DockerFleetObserver:
         for service in services:
             spec = spec_of(service)
             replicas = [with_missing_source(service, endpoint, each) for each in found[spec.selector]]
-            if (vanished := endpoint.state.vanished(spec.selector)) is not None:
-                if all(each.container.auto_remove and each.container.started_at < vanished.at for each in replicas):
-                    yield observe_vanished(service, vanished, at)
-                    continue
-                endpoint.state.record_vanished(spec.selector, None)
-            if not replicas:
-                yield replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
+            crash_copies = CrashCopies(endpoint, self._background, service)
+            if (absent := self._absence(endpoint, service, replicas, crash_copies.latest, at)) is not None:
+                yield absent
                 continue
+            crash_copies.keep_up(replicas)
             self._keep_revision(endpoint, service, replicas)
             if images_left_s > 0:
                 images_left_s -= self._record_images(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.resolving[spec.selector] = declared is not None and declared.pending
-            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint)
+            databases = _databases(endpoint, service, replicas, declared) if len(services) == 1 else ()
+            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint, databases)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
@@ -222,11 +224,34 @@ class DockerFleetObserver:
                 observed = _with_image(endpoint, spec, service.follow, observed, replicas)
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
-            copies, paths = _snapshots(endpoint, service, stored), snapshot_paths(service, replicas, declared)
-            observed = replace(observed, restore_points=points, snapshots=copies, snapshot_paths=paths)
+            paths, ephemeral = snapshot_paths(service, replicas, declared), observed.ephemeral or crash_copies.latest
+            observed = replace(observed, restore_points=points, snapshot_paths=paths, ephemeral=bool(ephemeral))
+            observed = _with_snapshots(endpoint, service, replace(observed, databases=databases), stored)
+            by_compose = labels.CONFIG_HASH in containers[0].labels
+            observed = replace(observed, released_by="Docker Compose" if by_compose else "Docker")
             if spec.selector in watched:
                 observed = self._folders[endpoint].applied(spec.selector, observed)
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
+
+    def _absence(
+        self, endpoint: Endpoint, service: Service, replicas: Sequence[Replica], crash: Vanished | None, at: Micros
+    ) -> ObservedService | None:
+        """Return the observation of a workload without a container to judge, or None if it has one.
+
+        A service that was removed after a `crash` is still down, so its incident and its copies stay in view.
+        """
+        spec = spec_of(service)
+        if (vanished := endpoint.state.vanished(spec.selector)) is not None:
+            if all(each.container.auto_remove and each.container.started_at < vanished.at for each in replicas):
+                return observe_vanished(service, vanished, at)
+            endpoint.state.record_vanished(spec.selector, None)
+        if not replicas and crash is not None:
+            return observe_vanished(service, crash, at)
+        if not replicas:
+            return replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
+        if replicas[0].is_paused_for_copy:
+            return self._unknown(service, "stopped while its data is copied or restored with its application", at)
+        return None
 
     def _watch_folders(
         self, endpoint: Endpoint, services: Sequence[Service], found: Mapping[str, Sequence[Replica]]
@@ -273,7 +298,9 @@ class DockerFleetObserver:
             observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)
             self._failing_since[service.name] = observed.since
             points = self._restore_points[endpoint].of_swarm(spec, swarm, _age_s(observed, services))
-            observed = replace(_with_start_periods(endpoint, observed, swarm), restore_points=points)
+            observed = replace(
+                _with_start_periods(endpoint, observed, swarm), restore_points=points, released_by="Docker"
+            )
             if service.follow is not None:
                 stack = _application(spec, (swarm.spec.get("Labels") or {}).get(STACK, ""))
                 observed = replace(observed, image=image_of_swarm(endpoint, swarm), application=stack)
@@ -314,14 +341,35 @@ def _application(spec: DockerSpec, name: str) -> str:
     return name and f"{'stack' if spec.swarm else 'project'} {name} at {spec.endpoint} {spec.host}"
 
 
-def _snapshots(
-    endpoint: Endpoint, service: Service, stored: Callable[[], Mapping[str, Sequence[Snapshot]]]
-) -> tuple[str, ...] | None:
+def _with_snapshots(
+    endpoint: Endpoint,
+    service: Service,
+    observed: ObservedService,
+    stored: Callable[[], Mapping[str, Sequence[Snapshot]]],
+) -> ObservedService:
+    """Add its copies, and those that are gone. A copy that the plane is removing lacks its volume for a moment."""
     selector, block = spec_of(service).selector, service.rollout.snapshot
-    if endpoint.state.has_copies(selector) or (block is not None and block.paths):
-        with suppress(EngineError):  # a proxy may hide volumes
-            return tuple(each.id for each in stored().get(selector, ()))
-    return None
+    if not (endpoint.state.has_copies(selector) or (block is not None and block.paths)):
+        return observed
+    try:
+        present = tuple(each.id for each in stored().get(selector, ()))
+    except EngineError:  # a proxy may hide volumes
+        return observed
+    now_s, before = endpoint.clock.monotonic(), endpoint.absent_copies.get(selector, {})
+    absent = {each: before.get(each, now_s) for each in endpoint.state.complete_copies(selector) if each not in present}
+    endpoint.absent_copies[selector] = absent
+    lost = tuple(each for each, since_s in absent.items() if now_s - since_s >= LOST_AFTER_S)
+    return replace(observed, snapshots=present, lost_snapshots=lost)
+
+
+def _databases(
+    endpoint: Endpoint, service: Service, replicas: Sequence[Replica], declared: Declared | None
+) -> tuple[str, ...]:
+    """The Compose services that a deploy would stop and copy too, unless it finds that they have other users."""
+    if not copies_unasked(service, replicas, declared):
+        return ()
+    in_set = service.follow is not None and bool(service.follow.set)
+    return tuple(map(service_of, probably_own(endpoint, replicas[0].container, in_set=in_set)))
 
 
 def _age_s(observed: ObservedService, batch: Sequence[Service]) -> float:
@@ -352,6 +400,7 @@ def _with_image(
         observed,
         image=image_of_containers(endpoint, replicas),
         named_image=named or "",
+        shell_variable=shell_variable(first, named or ""),
         reading_files=named is None,
         application=_application(spec, first.labels.get(f"{COMPOSE}project", "")),
         siblings=siblings(first, endpoint),

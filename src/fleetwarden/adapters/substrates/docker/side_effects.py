@@ -8,20 +8,22 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.actions import addresses
 from fleetwarden.adapters.substrates.docker.actions.order import starts_first, wants_start_first, why_no_second_copy
 from fleetwarden.adapters.substrates.docker.compose.compose_files import CHANGED, Declared, files_of
+from fleetwarden.adapters.substrates.docker.compose.tag_writer import edit_by_hand
 from fleetwarden.adapters.substrates.docker.data import saved_files
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
 from fleetwarden.adapters.substrates.docker.data.backup import before_of, skipped_backup
 from fleetwarden.adapters.substrates.docker.data.default_paths import snapshot_paths
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.spec import spec_of, writes_tag
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_tag, unpinned
-from fleetwarden.domain.rollouts.report import AFTER_WATCH
-from fleetwarden.domain.rollouts.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
 
 __all__ = ["outdated_file", "outdated_pin", "side_effects", "unconfirmed"]
@@ -43,6 +45,7 @@ def side_effects(
     followers: Collection[str],
     declared: Declared | None,
     endpoint: Endpoint,
+    databases: Sequence[str] = (),
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     outside = _SAVED if saved_files.applies(service) else _LOST
@@ -52,6 +55,7 @@ def side_effects(
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
     if snapshot_paths(service, replicas, declared):
         deploy.append("every replica stops while its data is copied")
+    deploy += [f"its database {name} is stopped and copied too, unless that has another user" for name in databases]
     if NUMBER in first.labels and not spec.override_file:
         deploy.append(_effect_of_compose_up(service, first))
     if _keeps_old_defaults(replicas, declared, endpoint):
@@ -84,7 +88,7 @@ def _effect_of_compose_up(service: Service, container: Container) -> str:
     if service.follow is not None and service.follow.track is Track.DIGEST:
         return "docker compose up would undo it until every replica is ready"
     files = ", ".join(file for file in files_of(container) if file != "-") or "its file"
-    if spec_of(service).write_tag:
+    if writes_tag(service):
         return f"its tag is written into {files} or its env file, if one line supplies that tag"
     return f"docker compose up returns to the image in {files}: edit that, or use docker.override_file"
 
@@ -107,17 +111,18 @@ def _has_own_network(container: Container) -> bool:
     return bool(addresses.assigned(json.loads(container.inspection)).keys() - {"podman"})
 
 
-def outdated_file(service: Service, container: Container, declared: Declared, job_images: Iterable[str] = ()) -> str:
-    """The warning that `docker compose up` would undo an update to another tag, or ""."""
+def outdated_file(
+    service: Service, container: Container, declared: Declared, job_images: Iterable[str] = ()
+) -> Reason | None:
+    """The warning that `docker compose up` would undo an update to another tag, if it would."""
     if (
         not (service.follow and declared.image)
         or spec_of(service).override_file
         or same_tag(declared.image, container.version)
     ):
-        return ""
-    files = ", ".join(files_of(container))
-    tags = " and ".join(map(unpinned, (container.version, *job_images)))
-    return f"{AFTER_WATCH}put {tags} into {files}, or docker compose up undoes it"
+        return None
+    edit = edit_by_hand(container, declared.image, [container.version, *job_images])
+    return Note.EDIT_FILE_AFTER_WATCH.of(edit=edit)
 
 
 def outdated_pin(service: Service, left: Container, restored: Container) -> str:

@@ -18,8 +18,18 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import read_host
+from fleetwarden.domain.specs.follow import Track
 
-__all__ = ["CONTAINERS", "LOCAL", "DockerSpec", "endpoint_problem", "read_docker", "reference_problem", "spec_of"]
+__all__ = [
+    "CONTAINERS",
+    "LOCAL",
+    "DockerSpec",
+    "endpoint_problem",
+    "read_docker",
+    "reference_problem",
+    "spec_of",
+    "writes_tag",
+]
 
 LOCAL = "local"
 # Not self-healing: a restart policy ignores health checks.  A container that the engine is restarting is "starting".
@@ -53,7 +63,7 @@ class DockerSpec(Record):
     health: HealthCheck = HealthCheck()  # run by the plane, in place of the image's HEALTHCHECK
     folder: str = ""  # where a health command runs
     override_file: str = ""  # a Compose file that the plane keeps current with the image that it deploys
-    write_tag: bool = False  # a deploy or rollback to another tag edits the line that supplies the tag
+    write_tag: bool | None = None  # see `writes_tag`
     trust_clone: bool = False  # a deploy needs no approval where the Compose files cannot be resolved
     hooks: bool = False  # its labels may set a backup, which runs in its own container
     heal: bool = True  # otherwise only a person has it restarted
@@ -125,6 +135,14 @@ def reference_problem(version: str) -> str | None:
     return f"invalid version {version!r}: on Docker it is a whole image reference, such as nginx:1.27"
 
 
+def writes_tag(service: Service) -> bool:
+    """Whether a deploy or rollback to another tag edits the line that supplies the tag. A version track does so."""
+    spec, follow = spec_of(service), service.follow
+    if spec.write_tag is not None:
+        return spec.write_tag
+    return follow is not None and follow.track is not Track.DIGEST and not spec.override_file
+
+
 def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | None:
     """Parse the block, or record at least one problem and return None."""
     before = len(findings.problems)
@@ -152,7 +170,7 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         if (file := keys.get("override_file")) is not None
         else "",
         trust_clone="trust_clone" in keys and keys["trust_clone"].value is True,
-        write_tag="write_tag" in keys and keys["write_tag"].value is True,
+        write_tag=keys["write_tag"].value is True if "write_tag" in keys else None,
         hooks="hooks" in keys and keys["hooks"].value is True,
         guard_folders="guard_folders" not in keys or keys["guard_folders"].value is not False,
         heal="heal" not in keys or keys["heal"].value is not False,

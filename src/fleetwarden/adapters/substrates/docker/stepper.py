@@ -29,7 +29,7 @@ from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
 from fleetwarden.adapters.substrates.docker.data.writable_layer import search_layer
-from fleetwarden.adapters.substrates.docker.file_tags import check_file_unchanged, update_file
+from fleetwarden.adapters.substrates.docker.file_tags import check_file_unchanged, prepare_file, update_file
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
@@ -44,21 +44,24 @@ from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.availability.allowance import CRASHES_TOLERATED
 from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.errors import NotCalled, Refused, Retryable
+from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import seconds
-from fleetwarden.domain.redaction import LAST_OUTPUT
-from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Stage, Step, Verb
-from fleetwarden.domain.rollouts.applications import application_of
-from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt, revert_note
-from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.versions import (
+from fleetwarden.domain.reasons import untyped
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.revisions import DEFINITION
+from fleetwarden.domain.releases.versions import (
+    IMAGE_MISSING,
     NOT_UP,
     ROLLOUTS,
     SIDE_EFFECT,
     SNAPSHOT,
     SUPERSEDED,
+    TAG_UNWRITABLE,
     UNRESTORED,
     UNSAVED,
 )
+from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Stage, Step, Verb
+from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
@@ -69,10 +72,10 @@ STABLE_S = 2.0  # how long a new container without a health check must run
 SLACK_S = 5.0  # the engine's own limits come first
 EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
-PULL, PROBED, HOOK, SAVE = "pull", "probed", " hook", " save"
+PULL, PROBED, FILE, HOOK, SAVE = "pull", "probed", " file", " hook", " save"
 _WAS_KILLED = (
     "the old container did not stop in time and was killed, so unsaved data may be lost: "
-    "set stop_grace_period to the time that it needs, and use exec if a shell starts its server"
+    "set stop_grace_period to the time that it needs, or init: true if its server ignores the stop signal"
 )
 
 
@@ -90,7 +93,7 @@ class DockerStepper:
         except EngineError as error:
             if error.status not in (401, 403):
                 raise
-            return View(failure=Halt(code="denied", reason=str(error)))  # trying again cannot help
+            return View(failure=Halt(code="denied", reason=untyped(str(error))))  # trying again cannot help
 
     def perform(self, call: ActuationCall, rollout: Rollout) -> Outcome:
         steps = self._steps(call, rollout)
@@ -107,7 +110,8 @@ class DockerStepper:
             return Outcome(ok=False, code=error.code, detail=str(error))
         if rollout.start_first:  # its new IP address is foreseen, and part of the action's impact
             operation.evidence.pop(SIDE_EFFECT, None)
-        return Outcome(ok=True, detail="\n".join(operation.completed), evidence=operation.evidence)
+        detail, notes = "\n".join(operation.completed), tuple(operation.notes)
+        return Outcome(ok=True, detail=detail, notes=notes, output=operation.output, evidence=operation.evidence)
 
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
@@ -130,7 +134,7 @@ class _Steps:
         if not found:
             stopped = endpoint.last[self._spec.selector]
             reason = f"{self._spec.selector} is stopped; start it first" if stopped else endpoint.not_found(self._spec)
-            return View(failure=Halt(code="not_running" if stopped else "no_such_replica", reason=reason))
+            return View(failure=Halt(code="not_running" if stopped else "no_such_replica", reason=untyped(reason)))
         self._await_files(found[0].container)
         targets, failure, image_id = [each for each in found if self._is_target(each)], None, ""
         try:
@@ -142,7 +146,7 @@ class _Steps:
         except Refused as error:
             if error.code == "not_ready":
                 raise Retryable(str(error)) from error
-            failure = Halt(code=error.code, reason=str(error))
+            failure = self._halt_for(error)
         replicas = tuple(self._replica(each, image_id) for each in targets)
         first = next((each for each in found if each.name == rollout.replica), found[0]).container
         timeout_s = math.inf if first.stop_timeout_s < 0 else first.release_timeout_s + SLACK_S
@@ -161,8 +165,10 @@ class _Steps:
         missing = source_risk(self._call, endpoint, first, compares=compares) if prepares else ""
         pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
         examining = "searching its container for data outside volumes" if lost is None else ""
-        if ahead and rollout.stage is Stage.PULL and self._probes_old(first):
-            examining = examining or "probing its ports"
+        if image_id and self._kind in ROLLOUTS and rollout.stage is Stage.PULL and not rollout.replacing:
+            examining = self._examination(first, snapshots) or examining
+            if not examining and (obstacle := self._background.failure(self._key, FILE)):
+                failure = failure or Halt(code=TAG_UNWRITABLE, reason=untyped(obstacle))
         startup_s = max(first.startup_s, *(each.newest.startup_s for each in found))
         return View(
             replicas=replicas,
@@ -173,6 +179,7 @@ class _Steps:
             and not rollout.replica
             and bool(JobResets(self.operation, first).stale()),
             data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
+            databases=snapshots.companions.to_judge,
             failure=failure or self._failure(targets),
             prepared=(bool(image_id) and not examining) or self._kind == Kind.RESTART,
             preparing=examining or pulling,
@@ -182,8 +189,24 @@ class _Steps:
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             has_volume=first.has_volume,
             needs_volume=endpoint.needs_volume(first),
-            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
+            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks, snapshots.caveat))),
         )
+
+    def _halt_for(self, error: Refused) -> Halt:
+        pull_error = self._background.failure(self._key, PULL) if error.code == IMAGE_MISSING else ""
+        if pull_error:
+            reason = Halted.IMAGE_IS_MISSING.of(version=self.operation.version, error=pull_error)
+            return Halt(code=error.code, reason=reason)
+        return Halt(code=error.code, reason=untyped(str(error)))
+
+    def _examination(self, old: Container, snapshots: Snapshots) -> str:
+        """Begin all that has to be known before anything stops. Return what is still under way, or ""."""
+        under_way = {
+            "probing its ports": self._kind == Kind.DEPLOY and self._probes_old(old),
+            "reading its Compose files": self.operation.served is None and self._prepares_file(old),
+            "examining its database": snapshots.examines_databases(),
+        }
+        return next(filter(under_way.get, under_way), "")
 
     def _probes_old(self, old: Container) -> bool:
         """Note how the old container answers, once for this rollout. Return whether that is still under way."""
@@ -193,6 +216,13 @@ class _Steps:
             return True
         self._background.begin(self._key, PROBED, str)
         return False
+
+    def _prepares_file(self, old: Container) -> bool:
+        """Prepare the edit of its Compose files, once for this rollout. Return whether that is still under way."""
+        operation = self.operation
+        if not self._background.begun(self._key, FILE) and recreate.image_for_file(operation, old, operation.version):
+            self._background.begin(self._key, FILE, lambda: prepare_file(operation, old), quick_s=0)
+        return self._background.running(self._key, FILE)
 
     def _await_files(self, container: Container) -> None:
         """A plane that has just started does not know the jobs and hooks of a deploy yet."""
@@ -273,21 +303,18 @@ class _Steps:
         for replica in (each for each in targets if each.name != self._rollout.replica):
             other = self._kind in ROLLOUTS and replica.container.labels.get(labels.ACTION) != self._key
             if replica.name in self._rollout.replaced and (other or replica.stopped_by_other):
-                reason = f"{replica.name} was stopped or recreated outside fleetwarden, as by docker compose up"
-                return Halt(code=SUPERSEDED, reason=reason)
+                return Halt(code=SUPERSEDED, reason=Halted.REPLICA_TAKEN_OVER.of(replica=replica.name))
         for replica in (each for each in targets if each.name == self._rollout.replica):
             new = replica.newest
             starts = self._is_own_run(new) and new.alive and not new.serving  # a halt would stop it
             for container in filter(None, (replica.container, replica.leftover)):
                 awaited = container.state == "paused" and starts
                 if self._endpoint.replica(container).stopped_by_other and not awaited:
-                    return Halt(
-                        code="target_changed", reason=f"{replica.name} was stopped or paused outside fleetwarden"
-                    )
+                    return Halt(code="target_changed", reason=Halted.REPLICA_STOPPED.of(replica=replica.name))
                 if refusal := self._background.refusal(self._key, container.id):
-                    return Halt(code=refusal.code, reason=str(refusal))
+                    return Halt(code=refusal.code, reason=untyped(str(refusal)))
                 if reason := self._background.failure(self._key, container.id + HOOK):
-                    return Halt(code=NOT_UP, reason=reason)
+                    return Halt(code=NOT_UP, reason=untyped(reason))
         return None
 
     def _caveat(self, targets: Sequence[Found]) -> str:
@@ -367,10 +394,14 @@ class _Steps:
         if not container.alive:
             life = Life.PENDING if container.state == "created" else Life.EXITED
         hook = container.state == "running" and bool(self._endpoint.compose.declared(container).pre_stop)
+        awaits_port = self._endpoint.state.history(container.id).port_wait is not None
+        detail = replica.detail or (container.probe_output if awaits_port else "")
         return Copy(
             life=life,
             identity=container.identity,
-            detail=replica.detail if container.state in ("running", "paused") else container.exit_description,
+            detail=detail if container.state in ("running", "paused") else container.exit_description,
+            output=replica.output,
+            awaits_port=awaits_port and container.state == "running",
             checked=bool(container.health),
             failing=container.failing,
             never_ready=replica.never_ready or (container.state == "restarting" and bool(container.health)),
@@ -603,7 +634,7 @@ class _Steps:
                 f"{new.version} names another image, which a recreate would run; to prevent that: {command}"
             )
         if self._kind in ROLLOUTS and self._rollout.halt is None:
-            self.operation.note(update_file(self.operation, old, new))
+            self.operation.notes += filter(None, [update_file(self.operation, old, new)])
         if self._spec.override_file and self._kind in ROLLOUTS:
             pinned, deploys = self._pinned(Image.of(new)), self._kind == Kind.DEPLOY
             jobs = Jobs(self.operation, self._background, self._rollout, new if deploys else old or new).images(pinned)
@@ -637,6 +668,7 @@ class _Steps:
             recreate.revert(self.operation, old.id, new.id, restart=restart and not self._rollout.stopped)
             if self._rollout.stopped:  # it starts with the others, once the data is restored
                 self._endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
-            self.operation.note(output and LAST_OUTPUT + output)
+            self.operation.output = output
             if halt is not None and not self._rollout.stopped:
-                self.operation.note(revert_note(replica.name, alive=old.alive))
+                note = Note.OLD_CONTAINER_KEPT if old.alive else Note.OLD_CONTAINER_RESTORED
+                self.operation.notes.append(note.of(replica=replica.name))

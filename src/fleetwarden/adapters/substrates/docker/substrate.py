@@ -9,18 +9,22 @@ from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, require_sdk
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes
 from fleetwarden.adapters.substrates.docker.data.stored_copies import StoredCopies
+from fleetwarden.adapters.substrates.docker.observation.logs import read_logs
+from fleetwarden.adapters.substrates.docker.observation.revision_settings import kept_settings
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
 from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import restarted_by_request
-from fleetwarden.domain.actions import Kind, OutboxRecord
+from fleetwarden.domain.actions import Kind, OutboxRecord, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
+from fleetwarden.domain.releases.differences import RevisionSettings
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
 from fleetwarden.domain.specs.rollout import SnapshotBlock
+from fleetwarden.ports.evidence import LogQuery, RawLog
 from fleetwarden.ports.substrates import ImageChange, SubstrateContext, Usage
 
 __all__ = ["DockerSubstrate"]
@@ -47,8 +51,16 @@ class DockerSubstrate:
     def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
         return self._meter.usage(services)
 
-    def replica_usage(self, service: Service) -> Usage:
-        return self._console_meter.usage([service]).get(service.name, Usage())
+    def replica_usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
+        return self._console_meter.usage(services)
+
+    def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
+        spec = spec_of(service)
+        return kept_settings(self.observer.endpoint(spec), spec, revisions) if self.observer.serves(service) else {}
+
+    def read_logs(self, service: Service, query: LogQuery) -> Iterator[RawLog]:
+        spec = spec_of(service)
+        return read_logs(self.observer.endpoint(spec), spec, query)
 
     def unchanged_s(self, source: str, options: Mapping[str, str]) -> float:
         return self.observer.unchanged_s(options.get("endpoint", LOCAL)) if source == "docker" else 0.0

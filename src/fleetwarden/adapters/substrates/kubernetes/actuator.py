@@ -31,12 +31,14 @@ from fleetwarden.adapters.substrates.kubernetes.scheduling import check_schedula
 from fleetwarden.adapters.substrates.kubernetes.self_target import SelfTarget
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import pod_status
+from fleetwarden.adapters.substrates.kubernetes.tools import synced_by
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome, Source
 from fleetwarden.domain.errors import Conflict, FleetError, NotCalled, OutcomeUnknown, Refused, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.domain.reconciliation.ownership import not_ours
-from fleetwarden.domain.rollouts.versions import ROLLOUTS, UNRESTORED
+from fleetwarden.domain.releases.gitops import undone_by_sync
+from fleetwarden.domain.releases.versions import ROLLOUTS, STILL_DECLARED_BY, UNRESTORED
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.drain import DrainEvidence, DrainProvider
 from fleetwarden.ports.system import Clock
@@ -160,22 +162,26 @@ class KubernetesActuator:
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
+        manager = ""
         if request.kind == Kind.ROLLBACK or request.source == Source.FOLLOW:
-            detail += self._return_template(reader, spec, written)
+            manager, advice = self._return_template(reader, spec, written)
+            detail += advice
+        detail += _sync_warning(request, written)
         if spec.workload_kind == STATEFUL_SET and _count(request, call.service) is None:
             try:
                 detail += self._unblock(call, reader, written)
             except FleetError as error:
                 detail += f"; if a failed pod blocks the rollout, delete it with kubectl: {error}"
         evidence = {"uid": workload.metadata.uid, "resource_version": workload.metadata.resource_version}
+        evidence |= {STILL_DECLARED_BY: manager} if manager else {}
         if request.kind == Kind.ROLLBACK and (warning := shortfall or unrestored(workload, written)):
             evidence[UNRESTORED], detail = warning, f"{detail}; {warning}"
         if drained is not None:
             evidence["drain"] = msgspec.to_builtins(drained)
         return Outcome(ok=True, detail=detail, evidence=evidence)
 
-    def _return_template(self, reader: Reader, spec: KubernetesSpec, written: Workload) -> str:
-        """The action has succeeded, whatever happens here."""
+    def _return_template(self, reader: Reader, spec: KubernetesSpec, written: Workload) -> tuple[str, str]:
+        """Return the tool that owns the pod template, and advice. The action has succeeded, whatever happens here."""
         for attempt in range(ATTEMPTS_MAX):
             try:
                 manager = field_owners.return_template(reader.api, spec, written.metadata.generation)
@@ -184,8 +190,9 @@ class KubernetesActuator:
             except FleetError:
                 break
             else:
-                return f"; {manager} still declares the other revision, so correct it there" if manager else ""
-        return "; the next server-side apply, as by helm upgrade, may need --force-conflicts"
+                advice = f"; {manager} still declares the other revision, so correct it there"
+                return (manager, advice) if manager else ("", "")
+        return "", "; the next server-side apply, as by helm upgrade, may need --force-conflicts"
 
     def _check_deadline(self, call: ActuationCall) -> None:
         if self._clock.monotonic() >= call.deadline:
@@ -235,6 +242,11 @@ class KubernetesActuator:
                 reader.api.request("DELETE", PODS.path(spec.namespace, pod.metadata.name), json=options)
                 deleted.append(pod.metadata.name)
         return f"; deleted failed pods that blocked the rollout: {', '.join(deleted)[:300]}" if deleted else ""
+
+
+def _sync_warning(request: ActionRequest, workload: Workload) -> str:
+    controller = synced_by(workload) if request.kind in ROLLOUTS else ""
+    return controller and f"; {undone_by_sync(controller)}"
 
 
 def _count(request: ActionRequest, service: Service) -> int | None:

@@ -15,11 +15,12 @@ from typing import Any, Generic, TypeVar
 import httpx2
 import msgspec
 
+from fleetwarden.adapters.retry_after import retry_after_s
 from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Context, Kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, Fields, Resource
-from fleetwarden.domain.errors import Conflict, FleetError, NotFound, OutcomeUnknown, Refused, Retryable
+from fleetwarden.domain.errors import Conflict, FleetError, NotFound, OutcomeUnknown, Refused, Retryable, Throttled
 
-__all__ = ["Api", "Throttled", "decode"]
+__all__ = ["Api", "decode"]
 
 T = TypeVar("T")
 PAGE_SIZE = 500
@@ -28,12 +29,6 @@ WRITE_TIMEOUT_S = 15.0
 RETRY_AFTER_MAX_S = 300.0
 RETIRE_S = 60.0  # a replaced client stays open until its requests have ended
 _NOT_SENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
-
-
-class Throttled(Retryable):
-    """The server has asked for a pause."""
-
-    retry_after_s = 0.0
 
 
 class _PageMetadata(Fields):
@@ -192,11 +187,9 @@ def _error(response: httpx2.Response, context: Context) -> FleetError:
     if status == 409:
         return Conflict(message)
     message = f"HTTP {status} from the Kubernetes API of context {context.name!r}: {message}"
-    pause = response.headers.get("retry-after", "")
-    if response.request.method == "GET" and status in (429, 503) and pause.isdecimal():
-        throttled = Throttled(message)
-        throttled.retry_after_s = min(float(pause), RETRY_AFTER_MAX_S)
-        return throttled
+    pause_s = retry_after_s(response.headers, RETRY_AFTER_MAX_S)
+    if response.request.method == "GET" and status in (429, 503) and pause_s:
+        return Throttled(message, pause_s)
     if status >= 500 or status == 408:
         return Retryable(message) if response.request.method == "GET" else OutcomeUnknown(message)
     if status in (401, 410, 429):

@@ -3,25 +3,31 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
+
+import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.objects import (
+    ACTION,
     WORKLOADS,
     Fields,
     Object,
     Resource,
+    Template,
     Workload,
     shares_image,
 )
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.images import unpinned
+from fleetwarden.domain.releases.differences import RevisionSettings, flattened
 
-__all__ = ["template_patch", "unrestored"]
+__all__ = ["kept_settings", "template_patch", "unrestored"]
 
-_CONFIGURATION_MARK = re.compile("checksum|hash|restartedAt|reloader", re.IGNORECASE)
+_CONFIGURATION_MARK = re.compile("checksum|hash|reloader", re.IGNORECASE)
 
 
 class _Spec(Fields):
@@ -54,9 +60,7 @@ def template_patch(
     """
 
     def restores(template: Mapping[str, Any]) -> bool:
-        patch = {"spec": {"template": template}}
-        rendered = api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch, dry_run=True)
-        return rendered.spec.template.digest == digest
+        return _rendered_digest(api, spec, template) == digest
 
     name, wanted = workload.container(spec.container), image_patch["spec"]["containers"][0]["image"]
     spellings = dict.fromkeys((wanted, unpinned(wanted)))  # a rollback may pin the template's tag
@@ -68,6 +72,31 @@ def template_patch(
             if restores(whole := {**template, "$patch": "replace"}):
                 return _with_image(whole, name, wanted)
     raise Refused("Kubernetes no longer keeps that revision")
+
+
+def _rendered_digest(api: Api, spec: KubernetesSpec, template: Mapping[str, Any]) -> str:
+    """The digest that the workload's template would have after this patch of it."""
+    patch = {"spec": {"template": template}}
+    return api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch, dry_run=True).spec.template.digest
+
+
+def kept_settings(
+    api: Api, spec: KubernetesSpec, workload: Workload, revisions: Collection[Revision]
+) -> dict[Revision, RevisionSettings]:
+    """The fields of the pod templates of these revisions, as far as Kubernetes keeps them. Raises FleetError."""
+    found, versions = {}, {each.version for each in revisions}
+    for template in _templates(api, spec, workload):
+        if "" not in versions and versions.isdisjoint(each["image"] for each in template["spec"]["containers"]):
+            continue
+        template["metadata"].get("labels", {}).pop("pod-template-hash", None)
+        template["metadata"].get("annotations", {}).pop(ACTION, None)
+        template.pop("$patch", None)
+        if spec.workload_kind == STATEFUL_SET:  # a ControllerRevision has the fields in another order
+            digest = _rendered_digest(api, spec, {**template, "$patch": "replace"})
+        else:
+            digest = msgspec.json.decode(msgspec.json.encode(template), type=Template).digest
+        found[digest] = flattened({**template["metadata"], **template["spec"]})
+    return {each: found[each.definition] for each in revisions if each.definition in found}
 
 
 def _with_image(template: Mapping[str, Any], name: str, image: str) -> Mapping[str, Any]:

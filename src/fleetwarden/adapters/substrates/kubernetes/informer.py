@@ -21,9 +21,9 @@ import httpx2
 import msgspec
 import structlog
 
-from fleetwarden.adapters.substrates.kubernetes.api import READ_TIMEOUT_S, Api, Throttled, decode
+from fleetwarden.adapters.substrates.kubernetes.api import READ_TIMEOUT_S, Api, decode
 from fleetwarden.adapters.substrates.kubernetes.objects import Fields, Object, Resource
-from fleetwarden.domain.errors import FleetError, Retryable
+from fleetwarden.domain.errors import FleetError, Retryable, Throttled
 
 __all__ = ["Informer"]
 

@@ -62,6 +62,7 @@ class _Owned(Fields):
 
 class _Manager(Fields):
     manager: str = ""
+    time: str = ""  # of its last change, in UTC, so that texts sort as times
     fields_v1: _Owned | None = None
 
 
@@ -69,6 +70,7 @@ class _Annotations(Fields):
     action: str = msgspec.field(name=ACTION, default="")
     zeroed: str = msgspec.field(name=ZEROED, default="")
     used_version: str = msgspec.field(name=USED_VERSION, default="")
+    argo_tracking_id: str = msgspec.field(name="argocd.argoproj.io/tracking-id", default="")
 
 
 class Metadata(Fields):
@@ -363,6 +365,16 @@ class Workload(Object):
             and entry.fields_v1.spec is not None
             and entry.fields_v1.spec.replicas is not None
         ]
+
+    @property
+    def template_manager(self) -> str:
+        """The field manager of the pod template that has changed the workload last, other than the plane, or ""."""
+        others = [
+            entry
+            for entry in self.metadata.managed_fields
+            if entry.manager != FIELD_MANAGER and (spec := entry.fields_v1 and entry.fields_v1.spec) and spec.template
+        ]
+        return max(reversed(others), key=lambda entry: entry.time).manager if others else ""
 
     def image_managers(self, container: str) -> list[str]:
         """The field managers of a container's image."""

@@ -13,6 +13,7 @@ from fleetwarden.adapters.substrates.kubernetes.disruption import fewest_ready
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, ContainerStatus, Pod, Workload, micros
 from fleetwarden.adapters.substrates.kubernetes.repair import why_not_automatically, why_not_evict
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec, spec_of
+from fleetwarden.adapters.substrates.kubernetes.tools import released_by, synced_by
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.allowance import names_database
@@ -83,6 +84,8 @@ def observation(
         instances=replicas,
         writer=_others(workload.replica_managers),
         version_writer=_others(workload.image_managers(container)),
+        released_by=released_by(workload),
+        synced_by=synced_by(workload),
         ready_in_rollout=fewest_ready(spec, workload, pods),
         side_effects=_UNBLOCKING if blocked else _SIDE_EFFECTS,
         uid=workload.metadata.uid,

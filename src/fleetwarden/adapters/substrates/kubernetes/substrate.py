@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
+from fleetwarden.adapters.substrates.kubernetes.history import kept_settings
 from fleetwarden.adapters.substrates.kubernetes.kubeconfig import require_client
 from fleetwarden.adapters.substrates.kubernetes.logs import PodLogs
 from fleetwarden.adapters.substrates.kubernetes.observer import KubernetesFleetObserver
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
+from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.adapters.substrates.kubernetes.usage import measure
-from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.actions import OutboxRecord, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.reconciliation import recovery
 from fleetwarden.domain.reconciliation.recovery import Judgement
+from fleetwarden.domain.releases.differences import RevisionSettings
+from fleetwarden.ports.evidence import LogQuery, RawLog
 from fleetwarden.ports.substrates import SubstrateContext, Usage
 
 __all__ = ["KubernetesSubstrate"]
@@ -55,6 +59,14 @@ class KubernetesSubstrate:
 
     def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
         return measure(self._clusters, services)
+
+    def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
+        spec = spec_of(service)
+        reader = self._clusters.direct(spec)
+        return kept_settings(reader.api, spec, reader.workload(spec), revisions)
+
+    def read_logs(self, service: Service, query: LogQuery) -> Iterator[RawLog]:
+        return PodLogs(self._clusters).read_logs(service, query)
 
     def unmanaged(self, _known: Collection[str]) -> Mapping[str, int]:
         """The plane creates no workloads, so it leaves none behind."""

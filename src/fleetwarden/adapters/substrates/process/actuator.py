@@ -34,7 +34,7 @@ from fleetwarden.domain.fleet import (
     ProcessSpec,
     Service,
 )
-from fleetwarden.domain.rollouts import revisions, versions
+from fleetwarden.domain.releases import revisions, versions
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.actuation import ActuationCall
 

@@ -7,8 +7,10 @@ depend on its size.
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.process.inventory import SlotView
 from fleetwarden.adapters.substrates.process.logs import Logs
@@ -16,9 +18,11 @@ from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
-from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
+from fleetwarden.ports.evidence import LOG_BYTES_MAX, READ_BYTES_MAX, InstanceEvidence, LogQuery, RawLog
 
 __all__ = ["ProcessEvidence", "tail"]
+
+_BLOCK_BYTES = 1 << 16
 
 
 class ProcessEvidence:
@@ -34,7 +38,7 @@ class ProcessEvidence:
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        """See EvidenceSource. A recently rotated log is supplemented from its latest backup."""
+        """See EvidenceSource. A recently rotated log is supplemented from its backups."""
         inventory = self._supervisor.inventory(service.name)
         variables = self._secrets.variables(service, inventory)
         return [
@@ -43,12 +47,32 @@ class ProcessEvidence:
             if only is None or str(slot.index) in only
         ]
 
+    def read_logs(self, service: Service, query: LogQuery) -> Iterator[RawLog]:
+        """See LogReader."""
+        inventory = self._supervisor.inventory(service.name)
+        variables = self._secrets.variables(service, inventory)
+
+        def read(slot: SlotView) -> RawLog:
+            lines, cut = self._lines(service, slot.index, query.lines_max + 1, LOG_BYTES_MAX)
+            return RawLog(
+                replica=self._replica(slot),
+                lines=lines,
+                too_large=cut and len(lines) <= query.lines_max,
+                env=variables,
+                secrets=lambda shown: self._secrets.earlier_in(service.name, shown, variables),
+            )
+
+        return (read(slot) for slot in inventory.slots if query.replica in ("", str(slot.index)))
+
     def _one(
         self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
-        written, cut = self._lines(service, slot.index, lines_max)
+        written, cut = self._lines(service, slot.index, lines_max, READ_BYTES_MAX)
         earlier = self._secrets.earlier_in(service.name, written, variables)
         lines, more = redacted_tail(written, {**variables, **earlier}, lines_max, bytes_max)
+        return replace(self._replica(slot), lines=lines, cut=cut or more, unmasked=unmasked_tail(written, len(lines)))
+
+    def _replica(self, slot: SlotView) -> InstanceEvidence:
         record, leader = slot.own_record, slot.leader
         pid = leader.pid if leader is not None else (record.pid or None if record is not None else None)
         return InstanceEvidence(
@@ -58,19 +82,17 @@ class ProcessEvidence:
             version=record.version if record is not None else "",
             started_at=record.started_at if record is not None else None,
             ended="" if leader is not None else self._supervisor.how_ended(slot),
-            lines=lines,
-            cut=cut or more,
-            unmasked=unmasked_tail(written, len(lines)),
         )
 
-    def _lines(self, service: Service, index: int, lines_max: int) -> tuple[tuple[str, ...], bool]:
-        path = self._logs.path(service.name, index)
-        lines, cut = tail(path, lines_max, READ_BYTES_MAX)
-        if not cut and len(lines) < lines_max:
-            used = sum(len(line.encode()) + 1 for line in lines)
-            older, cut = tail(path.with_name(f"{path.name}.1"), lines_max - len(lines), READ_BYTES_MAX - used)
+    def _lines(self, service: Service, index: int, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
+        """The last lines of the log and its backups, and whether there are more."""
+        lines: tuple[str, ...] = ()
+        for path in self._logs.with_backups(service.name, index):
+            older, cut = tail(path, lines_max - len(lines), bytes_max - sum(len(line.encode()) + 1 for line in lines))
             lines = older + lines
-        return lines, cut
+            if cut:
+                return lines, True
+        return lines, False
 
 
 def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
@@ -78,15 +100,19 @@ def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], b
 
     At most `lines_max` lines in `bytes_max` bytes; a single line that is longer keeps its end.
     """
+    blocks, newlines = [], 0
     try:
         with path.open("rb") as file:
-            size = os.fstat(file.fileno()).st_size
-            begin = max(0, size - max(0, bytes_max))
-            file.seek(begin)
-            body = file.read(size - begin)
+            begin = os.fstat(file.fileno()).st_size
+            limit = max(0, begin - max(0, bytes_max))
+            while begin > limit and newlines <= lines_max:
+                begin, end = max(limit, begin - _BLOCK_BYTES), begin
+                file.seek(begin)
+                blocks.append(file.read(end - begin))
+                newlines += blocks[-1].count(b"\n")
     except OSError:
         return (), False
-    lines = body.decode("utf-8", errors="replace").splitlines()
+    lines = b"".join(reversed(blocks)).decode("utf-8", errors="replace").splitlines()
     if begin > 0 and len(lines) > 1:
         lines = lines[1:]  # the first one is half a line
     kept = lines[-lines_max:] if lines_max > 0 else []

@@ -30,7 +30,7 @@ from fleetwarden.adapters.substrates.process.spawning import (
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.rollouts import versions
+from fleetwarden.domain.releases import versions
 
 __all__ = ["Launched", "Launcher"]
 

@@ -76,6 +76,11 @@ class Logs:
         """Where that slot's output goes, over all its restarts."""
         return self.folder / log_name(service, index)
 
+    def with_backups(self, service: str, index: int) -> list[Path]:
+        """The paths of that slot's log and of its backups, newest first. They need not exist."""
+        path = self.path(service, index)
+        return [path, *(path.with_name(f"{path.name}.{number}") for number in range(1, self._kept + 1))]
+
     def ready(self) -> None:
         """Create the folder and start rotation. Raises OSError."""
         self.folder.mkdir(mode=0o750, parents=True, exist_ok=True)

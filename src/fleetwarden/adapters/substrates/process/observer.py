@@ -37,7 +37,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.rollouts.revisions import declared
+from fleetwarden.domain.releases.revisions import declared
 from fleetwarden.domain.specs.rollout import START_FIRST
 
 __all__ = ["ProcessObserver"]

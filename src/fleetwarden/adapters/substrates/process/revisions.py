@@ -25,7 +25,8 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.reconciliation.planner import with_evidence
-from fleetwarden.domain.rollouts.revisions import applies_edits, declared, is_edited_in_place, to_run
+from fleetwarden.domain.releases.differences import RevisionSettings, flattened
+from fleetwarden.domain.releases.revisions import applies_edits, declared, is_edited_in_place, to_run
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = [
@@ -39,6 +40,7 @@ __all__ = [
     "resolved",
     "restore_points",
     "revision_of",
+    "settings_of",
     "stored_in",
 ]
 
@@ -57,6 +59,11 @@ def stored_in(inventory: Inventory) -> dict[Revision, StoredRevision]:
             revision = revision_of(slot.record)
             stored.setdefault(revision, StoredRevision(revision=revision, launched=slot.record.launched))
     return stored
+
+
+def settings_of(inventory: Inventory) -> dict[Revision, RevisionSettings]:
+    """Return the settings of each stored revision, under the names of the `process` block."""
+    return {each: flattened(msgspec.structs.asdict(stored.launched)) for each, stored in stored_in(inventory).items()}
 
 
 def health_of(service: Service, inventory: Inventory, revision: Revision) -> HealthCheck:

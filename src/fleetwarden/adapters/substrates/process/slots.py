@@ -98,7 +98,7 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
     ticks: int = 0
     started_at: Micros | None = None
     note: str = ""
-    definition: str = ""  # digest of what the process was made from; see `domain.rollouts.versions`
+    definition: str = ""  # digest of what the process was made from; see `domain.releases.versions`
     launched: LaunchSpec | None = None
     folder: tuple[str, str] | None = None  # its working folder, and where links led from there, if they did
     draining: bool = False  # it is out of the upstream file, and about to be stopped

@@ -22,6 +22,7 @@ from fleetwarden.adapters.substrates.process.upstream import DRAIN_S
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import HealthKind, Service
+from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
 from fleetwarden.domain.specs.rollout import START_FIRST
@@ -50,7 +51,7 @@ class ProcessStepper:
         revision, slots = stored.named_by(call, inventory), inventory.counted
         if not slots:
             reason = f"{service.name} is not started, so there is nothing to replace; use start_service"
-            return View(failure=Halt(code="not_started", reason=reason))
+            return View(failure=Halt(code="not_started", reason=untyped(reason)))
         failure, health, order = None, spec.health, None
         try:
             launched = stored.for_slot(service, inventory, revision, int(rollout.replica or slots[0].index))
@@ -59,7 +60,7 @@ class ProcessStepper:
             for slot in () if rollout.steps else slots:  # so as not to stop a process that cannot be replaced
                 self._check(call, inventory, slot)
         except Refused as error:
-            failure = Halt(code=error.code, reason=str(error))
+            failure = Halt(code=error.code, reason=untyped(str(error)))
         return View(
             replicas=tuple(self._replica(call, rollout, inventory, slot, revision) for slot in order or slots),
             ordered=order is not None,

@@ -7,7 +7,7 @@ hook in the product.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -17,6 +17,7 @@ from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
+from fleetwarden.adapters.substrates.process.revisions import settings_of
 from fleetwarden.adapters.substrates.process.secret_digests import SecretDigests
 from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.signalling import PosixSignaller, Signaller
@@ -25,10 +26,12 @@ from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.adapters.substrates.process.termination import Terminator
 from fleetwarden.adapters.substrates.process.upstream import Upstreams
 from fleetwarden.adapters.substrates.process.usage import ProcessUsage
-from fleetwarden.domain.actions import OutboxRecord
+from fleetwarden.domain.actions import OutboxRecord, Revision
 from fleetwarden.domain.fleet import ObservedService, ProcessSpec, Service
 from fleetwarden.domain.reconciliation import recovery
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.releases.differences import RevisionSettings
+from fleetwarden.domain.releases.versions import ROLLOUTS
+from fleetwarden.ports.evidence import LogQuery, RawLog
 from fleetwarden.ports.substrates import Usage
 from fleetwarden.ports.system import Clock
 
@@ -96,8 +99,15 @@ class ProcessSubstrate:
         alive = {name: sum(slot.leader is not None for slot in inventory.slots) for name, inventory in taken.items()}
         return {name: count for name, count in alive.items() if count}
 
-    def replica_usage(self, service: Service) -> Usage:
-        return self._console_usage.measure([service])[service.name]
+    def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
+        stored = settings_of(self.supervisor.inventory(service.name))
+        return {each: stored[each] for each in revisions if each in stored}
+
+    def replica_usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
+        return self._console_usage.measure(services)
+
+    def read_logs(self, service: Service, query: LogQuery) -> Iterator[RawLog]:
+        return self.evidence.read_logs(service, query)
 
     def close(self) -> None:
         """Stop watching, probing and rotating. Instances keep running."""

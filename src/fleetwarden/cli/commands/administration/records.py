@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from fleetwarden.cli.commands.alerts.events import add_send
+from fleetwarden.cli.commands.alerts.events import add_commands
 from fleetwarden.cli.commands.safety.quarantine import add_clear
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
@@ -20,7 +20,7 @@ _ABOUT = {
     "decisions": "List policy decisions.",
     "executions": "List the results of executed actions.",
     "actions": "List authorised actions and their states.",
-    "events": "List received alerts, or send one.",
+    "events": "List, send or dismiss alerts.",
     "watches": "List the health watches that follow actions.",
     "quarantines": "List or clear quarantined versions.",
     "work": "List background work items.",
@@ -81,7 +81,7 @@ def _topic(topic: str, about: str) -> typer.Typer:
     first: dict[str, Callable[..., None]] = {"journal": journal, "reports": reports}
     made.command("list", help="List records, newest first.")(connected(first.get(topic, listing)))
     if topic == "events":
-        add_send(made)
+        add_commands(made)
     if topic == "quarantines":
         add_clear(made)
     made.command("show", help="Show one record in full.")(connected(showing))

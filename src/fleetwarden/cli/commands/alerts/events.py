@@ -1,4 +1,4 @@
-"""`events send`: post an alert through the same route as a monitoring system."""
+"""`events send` posts an alert through the same route as a monitoring system, and `events dismiss` ends alerts."""
 
 from __future__ import annotations
 
@@ -8,17 +8,29 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 
-__all__ = ["add_send"]
+__all__ = ["add_commands"]
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 SHAPES: Final = ("alertmanager", "uptime-kuma", "grafana", "portainer", "generic")
 
 
-def add_send(group: typer.Typer) -> None:
-    """Add the command to the group of events."""
+def add_commands(group: typer.Typer) -> None:
+    """Add the commands to the group of events."""
     group.command("send", help="Send an alert from a file, or build one from the options.")(connected(send))
+    group.command("dismiss", help="End a service's alerts that their sender will not resolve.")(connected(dismiss))
+
+
+def dismiss(
+    call: Call,
+    service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")],
+    reason: Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")] = "",
+) -> None:
+    """End the open alerts of a service."""
+    body = call.plane().post(f"/services/{quoted(service)}/alerts/dismiss", {"reason": reason})
+    call.answer(body, f"Dismissed {', '.join(body['alerts'])}. An alert fires again if its sender repeats it.")
 
 
 def send(

@@ -111,7 +111,7 @@ def _shortener(call: Call, body: dict[str, Any]) -> Callable[[str], str]:
     """Return the function that puts short names in place of a release's images."""
     if call.as_json or body["kind"] not in (SHORT["deploy"], SHORT["rollback"]):
         return str
-    from fleetwarden.domain.rollouts.names import short
+    from fleetwarden.domain.releases.names import short
 
     names = call.versions(body["target"]).get("version_names", {})
     if body["kind"] == SHORT["deploy"] and "@" not in (version := str(body["params"].get("version"))):
@@ -204,6 +204,8 @@ def _show(call: Call, proposed: dict[str, Any], short: Callable[[str], str], *, 
         return
     if proposed.get("impact"):
         screen.line(f"impact: {short(proposed['impact'])}", indent=2)
+    if proposed.get("lasts"):
+        screen.line(f"lasts: {proposed['lasts']}", indent=2)
     if proposed["held"]:
         screen.line(f"{call.words(proposed['held'])}", indent=2)
     if proposed["approval_id"] and not proposed["action_id"]:

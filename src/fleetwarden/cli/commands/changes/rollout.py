@@ -68,7 +68,7 @@ def _line(body: Mapping[str, Any]) -> str:
 
 
 def _show(call: Call, body: Mapping[str, Any]) -> None:
-    from fleetwarden.domain.rollouts.names import short
+    from fleetwarden.domain.releases.names import short
     from fleetwarden.presentation.help_entries import help_commands
 
     version = body["exact_version"] or body["version"] or ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Annotated
 
@@ -10,6 +11,7 @@ import typer
 from fleetwarden.cli.commands.changes.action import SHORT, submit
 from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
+from fleetwarden.cli.options import Duration
 
 __all__ = ["REASON", "BreakGlass", "Reason", "Wait", "deploy", "restart", "rollback", "scale", "start", "stop"]
 
@@ -25,7 +27,7 @@ def _propose(call: Call, verb: str, service: str, reason: str, wait: bool, break
     given = {name: value for name, value in params.items() if value is not None}
     name = str(given.get("version"))
     if re.fullmatch(r"v?\d+\.[^:/]*", name) or (verb == "rollback" and ":" in name and "/" not in name):
-        from fleetwarden.domain.rollouts.names import version_named
+        from fleetwarden.domain.releases.names import version_named
 
         found = call.versions(service)
         restorable = [each["version"] for each in found.get("known", ()) if verb == "rollback"]
@@ -70,12 +72,16 @@ def scale(
     call: Call,
     service: ServiceArgument,
     replicas: Annotated[int, typer.Argument(metavar="REPLICAS", min=0, help="Replica count.")],
+    for_s: Annotated[
+        float | None,
+        typer.Option("--for", metavar="SPAN", parser=Duration, help="Resume autoscaling after this time, such as 1h."),
+    ] = None,
     reason: Reason = REASON,
     wait: Wait = False,
     break_glass: BreakGlass = False,
 ) -> None:
-    """Set a service's replica count. It applies until `override clear`."""
-    _propose(call, "scale", service, reason, wait, break_glass, replicas=replicas)
+    """Set a service's replica count. It applies until `override clear`, or for the time of `--for`."""
+    _propose(call, "scale", service, reason, wait, break_glass, replicas=replicas, for_s=for_s and math.ceil(for_s))
 
 
 @connected

@@ -40,7 +40,7 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
     elif not body["items"]:
         call.screen.line(f"{service} has no snapshots. A deploy that stops it takes one of its volumes.")
     else:
-        from fleetwarden.domain.rollouts.names import short
+        from fleetwarden.domain.releases.names import short
 
         names = call.versions(service).get("version_names", {})
         rows = [

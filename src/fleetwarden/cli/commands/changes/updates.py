@@ -56,7 +56,7 @@ def check(call: Call) -> None:
 def deploy(
     call: Call, service: ServiceArgument, reason: Reason = REASON, wait: Wait = False, break_glass: BreakGlass = False
 ) -> None:
-    """Deploy a service's available update now, also a skipped or paused one."""
+    """Deploy a service's available update now, with its whole application, also if it is held."""
     items = call.plane().ask("GET", "/updates").body["items"]
     update = next((each for each in items if each["service"] == service and each["available"]), None)
     if update is None:
@@ -64,7 +64,8 @@ def deploy(
     if update["approval"]:
         hint = f"fleetwarden approvals grant {update['approval']}"
         raise Refused(f"the update of {service} is already requested, and waits for approval", hint=hint)
-    body = {"kind": SHORT["deploy"], "target": service, "params": {"version": update["available"]}, "reason": reason}
+    params = {"version": update["available"], "update": True}
+    body = {"kind": SHORT["deploy"], "target": service, "params": params, "reason": reason}
     submit(call, {**body, "break_glass": break_glass}, wait=wait)
 
 
@@ -87,6 +88,13 @@ def pause(call: Call, service: ServiceArgument, reason: Reason = "") -> None:
 def resume(call: Call, service: ServiceArgument, reason: Reason = "") -> None:
     """Resume a service's updates."""
     _choose(call, service, "resume", reason)
+
+
+@updates.command("unhold")
+@connected
+def unhold(call: Call, service: ServiceArgument, reason: Reason = "") -> None:
+    """Lift every hold on a service's updates, such as a skip, a rejection, a rollback or a failure."""
+    _choose(call, service, "unhold", reason)
 
 
 def _choose(call: Call, service: str, choice: str, reason: str) -> None:

@@ -16,14 +16,16 @@ __all__ = ["logs", "versions"]
 
 @connected
 def versions(call: Call, service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]) -> None:
-    """Show a service's declared, running and past versions."""
+    """Show a service's declared and running versions, and what each release has changed."""
     from fleetwarden.cli.render.captures import show_versions
 
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/versions")
+    releases = call.plane().get(f"/services/{quoted(service)}/releases")
+    body = {**answered.body, "synced_by": releases["synced_by"], "releases": releases["items"]}
     if call.as_json:
-        call.show_json(answered.body)
+        call.show_json(body)
     else:
-        show_versions(call.screen, answered.body, answered.at)
+        show_versions(call.screen, body, answered.at)
 
 
 @connected

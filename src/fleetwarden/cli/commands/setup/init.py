@@ -60,7 +60,7 @@ def init(
         from fleetwarden.app.config.notify_variable import notify_targets
 
         settings = Call().settings
-        texts = generate(source, settings, os.environ, quiet=True)
+        texts = generate(source, settings, os.environ)
         summary = [*notify_targets(settings).warnings, "Remove --from, and the variables that these files replace."]
         _write_all(folder, texts, {}, summary)
         return

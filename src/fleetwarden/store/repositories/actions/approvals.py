@@ -99,6 +99,7 @@ class _Amendments(Record):
     needed: Needed | None = None
     withdrawn: tuple[int, ...] = ()
     tokens: Mapping[str, str] = {}
+    blast: str = ""  # the blast radius that other actions have used up since the request
 
 
 _AMENDMENTS = msgspec.json.Decoder(_Amendments)
@@ -120,8 +121,8 @@ def _approval(row: Row) -> ActionApproval:
         request=_REQUEST.decode(request),
         digest=digest,
         decision_seq=decision_seq,
-        reason=reason,
-        waives=_NAMES.decode(waives),
+        reason=f"{amended.blast}; {reason}" if amended.blast else reason,
+        waives=(*_NAMES.decode(waives), *(["blast"] if amended.blast else [])),
         created_at=created_at,
         expires_at=expires_at,
         needed=amended.needed or _NEEDED.decode(needed),
@@ -228,7 +229,13 @@ class StoredApprovals:
         return _approval(self._moved(rows, approval))
 
     def amend(
-        self, seq: int, *, needed: Needed | None = None, withdraw: Collection[str] = (), token: str = ""
+        self,
+        seq: int,
+        *,
+        needed: Needed | None = None,
+        withdraw: Collection[str] = (),
+        token: str = "",
+        blast: str = "",
     ) -> ActionApproval:
         self.get(seq)  # locks the row
         cast, before = self._stored_votes(seq)
@@ -238,6 +245,7 @@ class StoredApprovals:
                 place for place, vote in enumerate(cast) if place in before.withdrawn or vote.by in withdraw
             ),
             tokens={**before.tokens, str(len(cast) - 1): token} if token else before.tokens,
+            blast=blast or before.blast,
         )
         return _approval(self._session.change(_AMEND, of=seq, amendments=document("approval.amendments", after))[0])
 

@@ -22,6 +22,7 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
+from fleetwarden.wording.outputs import with_output
 
 __all__ = ["StoredExecutions"]
 
@@ -127,6 +128,7 @@ def _from_record(row: Row) -> ExecutionDraft:
         dry_run=end is OutboxState.SIMULATED or action_request.dry_run,
         code=action_outcome.code,
         detail=action_outcome.detail,
+        output=action_outcome.output,
         started_at=started_at,
         finished_at=finished_at,
         evidence=action_outcome.evidence,
@@ -151,7 +153,7 @@ class StoredExecutions:
             "ok": int(draft.ok),
             "dry_run": int(draft.dry_run),
             "code": text("execution.code", draft.code),
-            "detail": prose("execution.detail", draft.detail),
+            "detail": prose("execution.detail", with_output(draft.detail, draft.output)),
             "started_at": draft.started_at,
             "finished_at": draft.finished_at,
             "evidence": document("execution.evidence", draft.evidence),

@@ -24,6 +24,7 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
+from fleetwarden.wording.outputs import worded
 
 __all__ = ["StoredOutbox"]
 
@@ -317,7 +318,7 @@ class StoredOutbox:
             of=seq,
             came_from=came_from.value,
             state=to.value,
-            outcome=document("action.outcome", outcome),
+            outcome=document("action.outcome", worded(outcome)),
             finished_at=None if to is OutboxState.RECOVERY_PENDING else self._session.now(),
             settled_by=text("action.settled_by", settled_by),
             note=prose("action.note", note),

@@ -7,6 +7,9 @@ from collections.abc import Mapping, Sequence
 import sqlalchemy as sa
 
 from fleetwarden.domain.identifiers import JsonValue
+from fleetwarden.domain.notices import Notice
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.reasons import Reason
 from fleetwarden.ports.stores import FeedMark, JournalEntry, Page
 from fleetwarden.store import schema
 from fleetwarden.store.repositories.audit import ledger
@@ -14,6 +17,7 @@ from fleetwarden.store.sql import columns, feed
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
+from fleetwarden.wording.sentences import say, sentence_of, summary_of
 
 __all__ = ["StoredJournal"]
 
@@ -73,6 +77,20 @@ class StoredJournal:
         [(seq, xact)] = self._session.change(_INSERT, **values)
         ledger.enter(self._session, "journal", {"seq": seq, **values})
         return _entry((seq, *values.values(), xact))
+
+    def notify(self, notice: Notice, *, topic: str = "notice") -> str:
+        detail, cause = notice.detail() if topic == "notice" else notice.facts, notice.reason.args.get("cause")
+        if notice.kind is NoticeKind.INCIDENT and "id" in detail:  # readers of the journal get its cause as text
+            detail = {**detail, "cause": say(cause) if isinstance(cause, Reason) else detail.get("cause", "")}
+        self.write(
+            topic=topic,
+            actor=notice.actor,
+            subject=notice.subject,
+            severity=notice.severity,
+            summary=summary_of(notice),
+            detail=detail,
+        )
+        return sentence_of(notice)
 
     def list(self, page: Page) -> Sequence[JournalEntry]:
         statement, values = _LISTING.ask(page)

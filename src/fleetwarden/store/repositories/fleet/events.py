@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.events.correlation import Placed, outages_among, place
-from fleetwarden.domain.events.model import AlertState, EventClass, FleetEvent, Severity, StoredEvent
+from fleetwarden.domain.events.model import AlertState, EventClass, FleetEvent, Phase, Severity, StoredEvent
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.ports.events import LOG_ENTRIES_MAX, TRIAGE, Receipt
 from fleetwarden.ports.pages import Page
@@ -24,7 +24,7 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.bulk import insert_rows, packed
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
-from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, param
+from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param
 
 __all__ = ["StoredEvents"]
 
@@ -63,6 +63,7 @@ _CLOSE = Statement(
 )
 _BY_NUMBER = sa.select(*_E.c).where(_E.c.seq == param("seq"))
 _GET, _GET_LOCKED = Statement(_BY_NUMBER), Statement(_BY_NUMBER.with_for_update())
+_THESE = Statement(sa.select(*_E.c).where(_E.c.seq.in_(sa.select(sa.cast(each_of("seqs").c.value, sa.BigInteger())))))
 _LOG = Statement(
     sa.update(_E)
     .values(remediation_log=param("log", str), remediation_status=param("status", str))
@@ -95,7 +96,15 @@ _ALERTS_OF_SERVICES = Statement(
     )
 )
 _STANDING = Statement(sa.select(*_A.c).where(_A.c.alert.in_(sa.select(each_of("alerts").c.value))))
-_FIRING = Statement(sa.select(*_A.c).where(_A.c.origin == param("origin", str), _A.c.firing == sa.literal_column("1")))
+_FIRES = _A.c.firing == sa.literal_column("1")
+_FIRING = Statement(sa.select(*_A.c).where(_A.c.origin == param("origin", str), _FIRES))
+_UNRESOLVED = Statement(
+    sa.select(*_A.c).where(
+        _FIRES,
+        _A.c.service.in_(sa.select(each_of("services").c.value)),
+        one_of(_A.c.severity, Severity.CRITICAL, Severity.ERROR),
+    )
+)
 _FLAPS = Statement(
     sa.select(_E.c.service, sa.func.count())
     .where(
@@ -119,6 +128,8 @@ def _prune(table: sa.Table, key: str) -> Statement:
 
 _PRUNE, _PRUNE_ALERTS = _prune(_E, "seq"), _prune(_A, "alert")
 _LISTING = Listing(_E, at="at", target="service", kind="source", state="phase")
+_OF_FIRING_ALERT = sa.func.coalesce(_E.c.repeat_of, _E.c.seq).in_(sa.select(_A.c.event_seq).where(_FIRES))
+_FIRING_LISTING = Listing(_E, at="at", only=_OF_FIRING_ALERT, target="service", kind="source", state="phase")
 _EVENT = msgspec.json.Decoder(FleetEvent)
 _ENTRIES = msgspec.json.Decoder(tuple[Mapping[str, Any], ...])
 
@@ -187,7 +198,7 @@ class StoredEvents:
                 known[event.alert] = placement.state
             placed.append(placement)
         numbers, again = self._write(events, placed, now)
-        self._stand({alert: state for alert, state in known.items() if state.seen_at == now}, numbers)
+        self._stand({each.state.alert: each.state for each in placed if each.state is not None}, numbers)
         work = self._enqueue(events, sorted(set(numbers) - again), numbers)
         receipts = []
         for at, (event, placement) in enumerate(zip(events, placed, strict=True)):
@@ -284,9 +295,14 @@ class StoredEvents:
             )
         return _stored(row)
 
+    def these(self, seqs: Sequence[int]) -> Mapping[int, StoredEvent]:
+        self._session.flush()
+        numbers = self._session.array([str(seq) for seq in seqs])
+        return {row[0]: _stored(row) for row in self._session.rows(_THESE, seqs=numbers)}
+
     def list(self, page: Page) -> Sequence[StoredEvent]:
         self._session.flush()
-        statement, values = _LISTING.ask(page)
+        statement, values = (_FIRING_LISTING if page.state == Phase.FIRING else _LISTING).ask(page)
         return [_stored(row) for row in self._session.rows(statement, **values)]
 
     def append_log(self, seq: int, entry: Mapping[str, JsonValue], *, status: str | None = None) -> StoredEvent:
@@ -333,6 +349,9 @@ class StoredEvents:
 
     def firing(self, origin: str) -> Sequence[AlertState]:
         return [_alert(row) for row in self._session.rows(_FIRING, origin=origin)]
+
+    def unresolved(self, services: Sequence[str]) -> Sequence[AlertState]:
+        return [_alert(row) for row in self._session.rows(_UNRESOLVED, services=self._session.array(services))]
 
     def flaps(self, services: Sequence[str], since: Micros) -> Mapping[str, int]:
         rows = self._session.rows(_FLAPS, services=self._session.array(services), since=since)

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import Micros, show_id
-from fleetwarden.domain.notifications.grouping import OPEN_MESSAGES, Delivery, DeliveryState, Fields, Line
+from fleetwarden.domain.notifications.grouping import DELIVERY, OPEN_MESSAGES, Delivery, DeliveryState, Fields, Line
 from fleetwarden.ports.notices import BlockedRow, TargetCount
 from fleetwarden.ports.stores import Page
 from fleetwarden.store import schema
@@ -173,7 +173,7 @@ class StoredDeliveries:
             _FINISH,
             of=claimed.seq,
             attempts=claimed.attempts,
-            state=state.value,
+            state=DELIVERY.advance(claimed.state, state).value,
             not_before=not_before,
             error=prose("message.error", error),
             ended_at=ended,

@@ -13,7 +13,14 @@ import sqlalchemy as sa
 from fleetwarden.domain.errors import Conflict, IllegalMove, NotFound
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.identifiers import show_id
-from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignChange, ForeignField, ForeignState, Override
+from fleetwarden.domain.reconciliation.overrides import (
+    DRIFT,
+    Baseline,
+    ForeignChange,
+    ForeignField,
+    ForeignState,
+    Override,
+)
 from fleetwarden.ports.desired import ForeignDraft, OverrideDraft
 from fleetwarden.ports.stores import Page
 from fleetwarden.store import schema
@@ -205,7 +212,7 @@ class StoredForeignChanges:
             _C_MOVE,
             of=seq,
             came_from=came_from.value,
-            to=to.value,
+            to=DRIFT.advance(came_from, to).value,
             ended_at=None if adopted else self._session.now(),
             by=text("foreign_change.ended_by", by),
             note=text("foreign_change.note", note),

@@ -8,7 +8,8 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import show_id
-from fleetwarden.domain.rollouts.watch import Quarantine
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.watches.watch import Quarantine
 from fleetwarden.ports.pages import Page
 from fleetwarden.store import schema
 from fleetwarden.store.sql import columns
@@ -48,7 +49,7 @@ _LISTING = Listing(_Q, at="at", target="service")
 
 @columns.reading("quarantine")
 def _quarantine(row: Row) -> Quarantine:
-    seq, service, version, watch_seq, reason, at, cleared_at, cleared_by, note, definition = row
+    seq, service, version, watch_seq, reason, at, cleared_at, cleared_by, note, definition, failure = row
     return Quarantine(
         seq=seq,
         service=service,
@@ -60,6 +61,7 @@ def _quarantine(row: Row) -> Quarantine:
         cleared_by=cleared_by,
         note=note,
         definition=definition,
+        failure=columns.reason_in(failure),
     )
 
 
@@ -69,7 +71,16 @@ class StoredQuarantines:
     def __init__(self, session: Session) -> None:
         self._session = session
 
-    def add(self, service: str, version: str, *, watch_seq: int, reason: str, definition: str = "") -> Quarantine:
+    def add(
+        self,
+        service: str,
+        version: str,
+        *,
+        watch_seq: int,
+        reason: str,
+        definition: str = "",
+        failure: Reason | None = None,
+    ) -> Quarantine:
         self._session.change(
             _INSERT,
             service=text("quarantine.service", service),
@@ -81,6 +92,7 @@ class StoredQuarantines:
             cleared_by="",
             note="",
             definition=text("quarantine.definition", definition),
+            failure=columns.reason_or_null("quarantine.failure", failure),
         )
         row = self._session.row(_THAT, service=service, version=version, definition=definition)
         assert row is not None

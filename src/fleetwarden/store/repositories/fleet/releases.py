@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 import msgspec
 import sqlalchemy as sa
 
-from fleetwarden.domain.rollouts.releases import History
+from fleetwarden.domain.releases.history import History
 from fleetwarden.store import schema
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
@@ -54,7 +54,7 @@ class StoredReleases:
     def of(self, service: str) -> History:
         return self.these([service]).get(service) or History(service=service)
 
-    def these(self, services: Sequence[str]) -> Mapping[str, History]:
+    def these(self, services: Sequence[str] | None) -> Mapping[str, History]:
         return _by_service(_THESE.rows(self._session, services))
 
     def open(self, services: Sequence[str] | None = None) -> Mapping[str, History]:

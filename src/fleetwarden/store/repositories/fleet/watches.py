@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import show_id
-from fleetwarden.domain.rollouts.watch import DeployWatch, Findings, OnFail, Probe, WatchStatus
+from fleetwarden.domain.watches.watch import DeployWatch, Findings, OnFail, Probe, WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.watches import Tally, WatchDraft
 from fleetwarden.store import schema
@@ -21,6 +21,7 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, param, write
+from fleetwarden.wording.sentences import say
 
 __all__ = ["StoredWatches"]
 
@@ -63,6 +64,7 @@ _CHANGED = (
     ("replaced_by", int),
     ("follow_up", str),
     ("findings", str),
+    ("failure", str),
 )
 _CHANGE = Statement(
     sa.update(_W)
@@ -104,7 +106,7 @@ _NO_PROBES: tuple[Probe, ...] = ()
 def _watch(row: Row) -> DeployWatch:
     (seq, service, action_seq, kind, source, version, from_version, from_replicas, definition, replica, *rest) = row
     changes, on_fail, status, started, settled, grace_until, deadline, poll, probe_count, usable, healthy, *more = rest
-    last_at, probes, judged, proven, reason, ended_at, replaced_by, follow_up, findings = more
+    last_at, probes, judged, proven, reason, ended_at, replaced_by, follow_up, findings, failure = more
     return DeployWatch(
         seq=seq,
         service=service,
@@ -132,6 +134,7 @@ def _watch(row: Row) -> DeployWatch:
         judged=_NAMES.decode(judged) if judged != "[]" else (),
         proven=bool(proven),
         reason=reason,
+        failure=columns.reason_in(failure),
         ended_at=ended_at,
         replaced_by=replaced_by,
         follow_up=follow_up,
@@ -178,6 +181,7 @@ class StoredWatches:
             replaced_by=None,
             follow_up="",
             findings=document("watch.findings", draft.findings),
+            failure=None,
         )
         if not found:
             raise Conflict(f"a watch of {draft.service} runs already, or watches that action", hint="replace it first")
@@ -213,7 +217,9 @@ class StoredWatches:
                 now=self._session.now(),
             )
 
-    def change(self, watch: DeployWatch) -> None:
+    def change(self, watch: DeployWatch) -> DeployWatch:
+        if watch.failure is not None:
+            watch = msgspec.structs.replace(watch, reason=say(watch.failure))
         ended = watch.status is not WatchStatus.RUNNING
         values = {
             "version": text("watch.version", watch.version),
@@ -234,9 +240,11 @@ class StoredWatches:
             "replaced_by": watch.replaced_by,
             "follow_up": prose("watch.follow_up", watch.follow_up),
             "findings": document("watch.findings", watch.findings),
+            "failure": columns.reason_or_null("watch.failure", watch.failure),
         }
         if not self._session.change(_CHANGE, of=watch.seq, **{f"to_{name}": value for name, value in values.items()}):
             raise Conflict(f"watch {watch.id} does not run any more", hint="drop it: it has ended")
+        return watch
 
     def replaced(self, seq: int, by: int) -> None:
         if not self._session.change(_REPLACED, of=seq, by=by):

@@ -20,9 +20,10 @@ class Background:
     def __init__(self) -> None:
         self._lock = Lock()
         self._calls: dict[tuple[str, str], Future[str]] = {}
+        self._outputs: dict[tuple[str, str], str] = {}
 
-    def begin(self, key: str, name: str, call: Callable[[], str]) -> None:
-        """Raises what the call raises at once."""
+    def begin(self, key: str, name: str, call: Callable[[], str], *, quick_s: float = QUICK_S) -> None:
+        """Raises what the call raises within `quick_s`."""
         future: Future[str] = Future()
 
         def run() -> None:
@@ -35,12 +36,20 @@ class Background:
             ended = [known for known, each in self._calls.items() if each.done()]
             for known in ended[: max(0, len(self._calls) - KEPT)]:
                 del self._calls[known]
+                self._outputs.pop(known, None)
             self._calls[key, name] = future
         Thread(target=run, name="docker-step", daemon=True).start()
-        if wait([future], QUICK_S).done and future.exception() is not None:
+        if wait([future], quick_s).done and future.exception() is not None:
             with self._lock:
                 del self._calls[key, name]
             future.result()
+
+    def keep_output(self, key: str, name: str, output: str) -> None:
+        """Keep the output of the program that a call has run, for as long as the call is known."""
+        self._outputs[key, name] = output
+
+    def output(self, key: str, name: str) -> str:
+        return self._outputs.get((key, name), "")
 
     def begun(self, key: str, name: str) -> bool:
         return (key, name) in self._calls

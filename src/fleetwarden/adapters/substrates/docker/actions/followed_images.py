@@ -19,8 +19,8 @@ from fleetwarden.adapters.substrates.docker.workloads.configuration import defin
 from fleetwarden.adapters.substrates.docker.workloads.container import environment_of, wall_micros
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
-from fleetwarden.domain.image_versions import best_label, version_variable
-from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned, version_label
+from fleetwarden.domain.image_versions import own_labels
+from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned
 from fleetwarden.ports.substrates import ImageChange
 
 __all__ = ["image_of_containers", "image_of_swarm", "old_image_removals", "tag_move"]
@@ -37,13 +37,12 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoc
     body = engine.find(f"/images/{image_id}/json") or {}
     unproven = not proves_pull(engine, body)
     config, built_at = body.get("Config") or {}, wall_micros(body["Created"]) if body.get("Created") else 0
-    label, variable = version_label(config.get("Labels") or {}), version_variable(environment_of(config), version)
     return RunningImage(
         digests=registry_digests(body, version) or (image_id,) * unproven,
         unproven=unproven,
         platforms=tuple(filter(None, [platform or platform_of(body)])),
         built_at=built_at,
-        version=best_label(label, variable, built_at),
+        version=own_labels(config.get("Labels") or {}, environment_of(config), version).best(built_at),
     )
 
 

@@ -21,9 +21,9 @@ from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_tag, unpinned
-from fleetwarden.domain.rollouts.revisions import DEFINITION
+from fleetwarden.domain.releases.revisions import DEFINITION
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.steps import is_rolling
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
 
 __all__ = [
     "check_containers",
@@ -76,10 +76,10 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
     if starts and (stuck := next((replica for replica in targets if replica.cannot_start), None)):
         raise Refused(f"{stuck.name} would not start again: {stuck.cannot_start}", code="namespace_lost")
     if not (spec.heal or request.is_manual) and any(_is_repair(kind, replica) for replica in targets):
-        raise _on_request_only(request, spec.selector, _NOT_HEALED)
+        raise _on_request_only(spec.selector, _NOT_HEALED)
     if kind == Kind.RESTART and not request.is_manual:
         if targets and all(replica.on_request_only for replica in targets):
-            raise _on_request_only(request, f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)
+            raise _on_request_only(f"{targets[0].name} ({targets[0].detail})", targets[0].on_request_only)
         unhealthy = (replica for replica in replicas if replica.container.health == "unhealthy")
         check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
 
@@ -181,9 +181,8 @@ def removed_part(spec: DockerSpec, earlier: Container, exists: Callable[[str], b
     return ""
 
 
-def _on_request_only(request: ActionRequest, what: str, reason: str) -> Refused:
-    command = f"fleetwarden action propose restart {request.target} --reason …"
-    return Refused(f"{what} is restarted only on request, because {reason}: {command}", code=ON_REQUEST_ONLY)
+def _on_request_only(what: str, reason: str) -> Refused:
+    return Refused(f"{what} is restarted only on request, because {reason}", code=ON_REQUEST_ONLY)
 
 
 def _runs_job(spec: DockerSpec) -> Refused:
@@ -207,7 +206,7 @@ def check_swarm(request: ActionRequest, declared: Service, service: SwarmService
         reason = f"a broken image would replace every task of {spec.swarm}; set --update-failure-action pause"
         raise Refused(reason, code="unsafe_update")
     if kind == Kind.RESTART and not request.is_manual and (service.on_request_only or not spec.heal):
-        raise _on_request_only(request, spec.selector, service.on_request_only or _NOT_HEALED)
+        raise _on_request_only(spec.selector, service.on_request_only or _NOT_HEALED)
     if kind in ROLLOUTS and not request.is_manual and service.runs_once:
         raise _runs_job(spec)
     outdated = any(image_of(task["Spec"]) != service.image for task in service.running)

@@ -1,7 +1,8 @@
-"""Run the `post_start` and `pre_stop` hooks of a Compose service in one of its containers."""
+"""Run the hooks or the health check of a Compose service in one of its containers."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from threading import Event
 
@@ -10,9 +11,9 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Declare
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.redaction import redact_error
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
+from fleetwarden.domain.releases.versions import BACKUP_FAILED
 
-__all__ = ["HOOK_S", "post_start", "pre_stop"]
+__all__ = ["HOOK_S", "passes_check", "post_start", "pre_stop"]
 
 HOOK_S = 120.0  # for the hooks of one kind; a container that fails its health check gets its stop timeout
 POLL_S = 0.1
@@ -28,6 +29,13 @@ def pre_stop(operation: Operation, container: Container, *, may_refuse: bool = F
     hooks = _declared(operation, container).pre_stop if container.state == "running" else ()
     within_s = HOOK_S if container.health != "unhealthy" else max(1, container.repair_timeout_s)
     return _run(operation, container, "pre_stop", hooks, within_s, may_refuse=may_refuse)
+
+
+def passes_check(operation: Operation, container: Container) -> bool:
+    """Run the command of a container's health check once."""
+    kind, *words = (json.loads(container.inspection)["Config"].get("Healthcheck") or {}).get("Test") or ["NONE"]
+    command = ("/bin/sh", "-c", *words) if kind == "CMD-SHELL" else tuple(words)
+    return not words or not _run(operation, container, "health", [Hook(command=command)], HOOK_S)
 
 
 def _declared(operation: Operation, container: Container) -> Declared:

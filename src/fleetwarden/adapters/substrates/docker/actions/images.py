@@ -17,8 +17,10 @@ from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defa
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import digest_in, parse_reference
+from fleetwarden.wording.sentences import say
 
 __all__ = [
     "compose_label",
@@ -292,6 +294,5 @@ def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> se
 
 
 def missing(version: str, reason: str) -> Refused:
-    remedy = "check its name, the registry and docker login"
-    message = f"image {version} is not on the engine and cannot be pulled; {remedy} ({reason})"
+    message = say(Halted.IMAGE_IS_MISSING.of(version=version, error=reason))
     return Refused(message, code="image_missing")

@@ -14,8 +14,9 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.versions import ROLLOUTS
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.releases.revisions import DEFINITION
+from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 
 __all__ = ["NoResponse", "Operation"]
@@ -36,6 +37,8 @@ class Operation:
         self.spec = spec_of(call.service)
         self.wrote = False
         self.completed: list[str] = []
+        self.notes: list[Reason] = []  # of a rollout's step, after what it has completed
+        self.output = ""  # of a failed new container that the step has removed
         named = Revision(version=str(self.params.get("version", "")), definition=str(self.params.get(DEFINITION, "")))
         restores = call.request.kind == Kind.ROLLBACK
         self.revision = call.request.revision or (named if restores else Revision(version=named.version))

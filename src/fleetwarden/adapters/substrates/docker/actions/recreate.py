@@ -33,13 +33,14 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.images import same_tag, unpinned
-from fleetwarden.domain.rollouts.versions import SIDE_EFFECT
+from fleetwarden.domain.releases.versions import SIDE_EFFECT
 
 __all__ = [
     "add_replica",
     "admit",
     "complete",
     "create_replacement",
+    "image_for_file",
     "note_takeover",
     "reinstate",
     "rename",
@@ -155,11 +156,9 @@ def create_replacement(
     body["Labels"] |= {labels.ADDRESSES: json.dumps(kept)} if kept else {}
     if inherited is None and declared.problem and (earlier or old).image_id != image_id:
         operation.note(f"{old.name} kept the old image's command and variables, since its defaults are unknown")
-    followed = operation.call.service.follow is not None and not operation.spec.override_file
-    as_in_file = same_tag(version, old.version) if followed else version == old.version
-    if earlier is None and labels.CONFIG_HASH in old.labels and not as_in_file:
-        named = unpinned(version) if followed else version
+    if earlier is None and (named := image_for_file(operation, old, version)):
         body["Labels"][labels.CONFIG_HASH] = _shared_hash(operation) or compose.hash_with(old, named)
+        body["Env"] = _with_variables(body.get("Env") or (), compose.variables_with(old, named))
     if earlier is not None and not _is_exact(operation, old, earlier):
         body["Labels"] |= {labels.CONFIG_HASH: "", labels.RESTORED_HASH: labels.config_hash(earlier.labels)}
         operation.note(
@@ -173,6 +172,20 @@ def create_replacement(
     new_id = _create(operation, labels.replica_name(old.name) + labels.NEW, body, version, image_id, platform)
     new = _inspect(operation, new_id)
     return Container.from_inspection(new), clone.changed(source, new) if declared.problem else []
+
+
+def _with_variables(environment: Sequence[str], changed: Mapping[str, str]) -> list[str]:
+    kept = (each for each in environment if each.partition("=")[0] not in changed)
+    return [*kept, *(f"{name}={value}" for name, value in changed.items())]
+
+
+def image_for_file(operation: Operation, old: Container, version: str) -> str:
+    """Return the image that its Compose file has to name for this version, or "" if the file need not change."""
+    followed = operation.call.service.follow is not None and not operation.spec.override_file
+    as_in_file = same_tag(version, old.version) if followed else version == old.version
+    if as_in_file or labels.CONFIG_HASH not in old.labels:
+        return ""
+    return unpinned(version) if followed else version
 
 
 def _is_exact(operation: Operation, old: Container, earlier: Container) -> bool:

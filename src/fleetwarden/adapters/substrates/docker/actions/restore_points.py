@@ -22,7 +22,7 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import RestorePoint
-from fleetwarden.domain.rollouts.restoring import ONLY_THE_IMAGE
+from fleetwarden.domain.releases.restoring import ONLY_THE_IMAGE
 
 __all__ = ["HEALTHY_AGE_S", "UNHEALTHY_AGE_S", "RestorePoints"]
 

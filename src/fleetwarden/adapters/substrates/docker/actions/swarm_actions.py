@@ -13,8 +13,8 @@ from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of, image_of
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.rollouts.revisions import DEFINITION
-from fleetwarden.domain.rollouts.versions import ROLLOUTS, UNRESTORED
+from fleetwarden.domain.releases.revisions import DEFINITION
+from fleetwarden.domain.releases.versions import ROLLOUTS, UNRESTORED
 
 __all__ = ["act_on_swarm"]
 

@@ -9,7 +9,7 @@ import base64
 import json
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from copy import copy
 from importlib.util import find_spec
@@ -85,14 +85,19 @@ class Engine:
                     raise
         return _request(client, method, path, **options)
 
-    def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
-        """The beginning of a body of any size."""
-        body = bytearray()
+    def chunks(self, path: str, /, **query: object) -> Generator[bytes, None, None]:
+        """Stream a body of any size."""
         with (
             self._client() as client,
             _request(client, "GET", path, params=query, timeout=READ_TIMEOUT_S, stream=True) as response,
         ):
-            for chunk in response.iter_content(65_536):
+            yield from response.iter_content(65_536)
+
+    def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
+        """The beginning of a body of any size."""
+        body = bytearray()
+        with closing(self.chunks(path, **query)) as chunks:
+            for chunk in chunks:
                 body += chunk
                 if len(body) >= bytes_max:
                     break

@@ -149,6 +149,7 @@ class ComposeFiles:
         if self._environment.get("DOCKER_CONFIG") == "/":  # as in Watchtower's container; the CLI fails with it
             del self._environment["DOCKER_CONFIG"]
         self._known: dict[tuple[str, ...], tuple[float, Declared]] = {}
+        self._prepared: dict[tuple[str, ...], tuple[str, Mapping[str, str]]] = {}  # by `_key` and version
         self._resolving: dict[tuple[str, ...], Event] = {}
 
     def known(self, container: Container) -> Declared | None:
@@ -199,18 +200,37 @@ class ComposeFiles:
             self._resolving.pop(key, None)
             done.set()
 
+    def prepare(self, container: Container, version: str, variables: Mapping[str, str]) -> None:
+        """Find the result of `hash_with` now, so that Compose need not run while the service is down.
+
+        `variables` are those that change with the line that supplies its tag.
+        """
+        found = self._hash_with(container, {"image": version, **({"environment": variables} if variables else {})})
+        if len(self._prepared) >= KNOWN_MAX:
+            self._prepared.clear()
+        if found:
+            self._prepared[*_key(container.labels), version] = found, variables
+
+    def variables_with(self, container: Container, version: str) -> Mapping[str, str]:
+        """The variables that the service gets once its files name this image, as far as `prepare` was told."""
+        return self._prepared.get((*_key(container.labels), version), ("", {}))[1]
+
     def hash_with(self, container: Container, version: str) -> str:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
+        prepared = self._prepared.get((*_key(container.labels), version), ("", {}))[0]
+        return prepared or self._hash_with(container, {"image": version}) or container.labels.get(CONFIG_HASH, "")
+
+    def _hash_with(self, container: Container, changes: Mapping[str, Any]) -> str:
         until, declared = time.monotonic() + RUN_S, self.declared(container)
         try:
             method = None if declared.problem else self._method(container, declared.overlay, until)
-            hashes = self._hashes(container, {**declared.overlay, "image": version}, until)
+            hashes = self._hashes(container, {**declared.overlay, **changes}, until)
             found = "" if method is None else next(islice(hashes, method, None))
         except _Unresolved:
             found = ""
         if found:
             self._remember((*_key(container.labels)[:-1], found), declared)
-        return found or container.labels.get(CONFIG_HASH, "")
+        return found
 
     def _remember(self, key: tuple[str, ...], declared: Declared) -> None:
         if len(self._known) >= KNOWN_MAX:

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Event, Lock, Thread
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.docker.compose.compose_files import (
     RESOLVE_S,
     ComposeFiles,
@@ -20,16 +22,19 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import (
     files_of,
     image_named,
 )
+from fleetwarden.adapters.substrates.docker.compose.tag_edits import missing_assignment
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.domain.images import parse_reference
 
-__all__ = ["NamedImages"]
+__all__ = ["NamedImages", "shell_variable"]
 
 WAIT_S = 2.0  # in all, for the projects that are found changed together
 PASS_S = 10.0  # no second wait begins within the time of one observation
 REREAD_S = 600.0  # for a project that could not be resolved, or that refers to further files
 PROJECTS_MAX = 2_000
 _FURTHER_FILES = re.compile(rb"include|extends")
+_DEFAULT_FILE = re.compile(r"((?:docker-)?compose)\.ya?ml")
 
 
 @dataclass(slots=True)
@@ -53,6 +58,7 @@ class NamedImages:
 
     def of(self, container: Container) -> str | None:
         """Return the image that the files name, "" if they cannot be resolved, or None while they are being read."""
+        container = _with_new_override(container)
         files = files_of(container)
         if not files or not all(map(_stamp, files)):
             return ""
@@ -82,6 +88,42 @@ class NamedImages:
             reading.expires_at = time.monotonic() + REREAD_S
         reading.images = {} if project is None else {name: image_named(project, name) for name in project["services"]}
         reading.done.set()
+
+
+def shell_variable(container: Container, named: str) -> str:
+    """If the files name another tag only because a variable is unset, say how to set that. Otherwise return "".
+
+    The container then got its tag from the shell, as with `TAG=1.2 docker compose up`.
+    """
+    wanted, running = parse_reference(named), parse_reference(container.version)
+    if wanted is None or running is None or wanted.repository != running.repository or wanted.tag == running.tag:
+        return ""
+    env_files, service = env_files_of(container), container.labels.get(f"{COMPOSE}service", "")
+    with suppress(OSError, ValueError):
+        files, variables = (
+            {file: Path(file).read_bytes() for file in each if Path(file).is_file()}
+            for each in (files_of(_with_new_override(container)), env_files)
+        )
+        if line := missing_assignment(files, variables, service, named, f"{wanted.name}:{running.tag}"):
+            return f"set {line} in {env_files[-1]}"
+    return ""
+
+
+def _with_new_override(container: Container) -> Container:
+    """Return the container with the override file among its files, if that was written after its creation.
+
+    Its labels list only the files that Compose read then. An older override file was left out on purpose, with `-f`.
+    """
+    files = files_of(container)
+    if len(files) != 1 or not (default := _DEFAULT_FILE.fullmatch(Path(files[0]).name)):
+        return container
+    for extension in ("yml", "yaml"):
+        override = Path(files[0]).with_name(f"{default[1]}.override.{extension}")
+        with suppress(OSError):
+            if override.stat().st_ctime_ns // 1_000 > container.created_at:
+                labels = {**container.labels, f"{COMPOSE}project.config_files": f"{files[0]},{override}"}
+                return replace(container, labels=labels)
+    return container
 
 
 def _stamp(file: str) -> tuple[int, ...]:

@@ -1,18 +1,17 @@
 """Write the tag of a deployed image into the user's Compose file or env file, so that `compose up` keeps that image.
 
 Compose resolves a copy with the edit before the file is replaced, and the project again afterwards. The edit stays only
-if it changes this service's image and nothing else.
+if it changes no service but those that move together.
 """
 
 from __future__ import annotations
 
-import copy
 import os
 import stat
 import tempfile
 import time
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 from threading import Lock, Thread
@@ -30,59 +29,105 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import (
 from fleetwarden.adapters.substrates.docker.compose.tag_edits import Edit, NotUtf8, tag_edits
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-from fleetwarden.domain.images import parse_reference, same_repository, same_tag
+from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
+from fleetwarden.domain.records import Record
 
-__all__ = ["NotWritten", "write_tag"]
+__all__ = ["Change", "NotWritten", "Unresolved", "check_tag", "edit_by_hand", "write_tag"]
 
 log = structlog.get_logger(__name__)
 WRITE_S = 12.0  # within a step, which has 20 s
-RETRY_S = 300.0
+CHECK_S, RETRY_S = 120.0, 300.0
 EDITS_MAX = 3  # that Compose is asked about
 _LOCK = Lock()  # the services of a project share its files
 _LATEST: dict[tuple[str, ...], str] = {}  # by service: the version to write, so that a late attempt undoes no rollback
 
 
 class NotWritten(Exception):
-    """The files are as they were. The message says why. `file` is the one that supplies the tag, if that is known."""
-
-    def __init__(self, reason: str, file: str = "") -> None:
-        super().__init__(reason)
-        self.file = file
+    """The files are as they were. The message says why."""
 
 
-class _TooSlow(NotWritten):
+class Unresolved(NotWritten):
+    """Compose cannot read the files, or not in time, so it is unknown whether they could be written."""
+
+
+class _TooSlow(Unresolved):
     """The attempt may succeed with more time."""
 
 
-def write_tag(compose: ComposeFiles, container: Container, replaceable: Collection[str]) -> str:
-    """Make the files name the container's tag. Return the changed file, or "" if they name that tag already.
+class Change(Record):
+    """A service's move to another tag. `container` is one of its own, and shows its project.
 
     Only the tag of one of the `replaceable` versions is overwritten, since any other is a person's choice.
+    `members` are the Compose services that move with it, so that they may share the line. `jobs` get their tags too.
+    """
+
+    container: Container
+    version: str
+    replaceable: Collection[str]
+    members: Collection[str] = ()
+    jobs: Mapping[str, str] = {}  # by Compose service: its version
+
+    @property
+    def service(self) -> str:
+        return self.container.labels.get(f"{COMPOSE}service", "")
+
+    @property
+    def versions(self) -> Mapping[str, str]:
+        return {self.service: self.version, **self.jobs}
+
+
+def write_tag(compose: ComposeFiles, change: Change) -> str:
+    """Make the files name the new tags. Return a changed file, or "" if they name those tags already.
+
     Raises NotWritten. If the time has run out, as on a busy host, one more attempt follows in the background.
     """
-    _LATEST[_service_of(container)] = container.version
+    _LATEST[_service_of(change.container)] = change.version
     try:
-        return _attempt(compose, container, replaceable, WRITE_S)
+        return _write(compose, change, WRITE_S)
     except _TooSlow as error:
-        Thread(target=_retry, args=(compose, container, replaceable), name="write-tag", daemon=True).start()
+        Thread(target=_retry, args=(compose, change), name="write-tag", daemon=True).start()
         raise NotWritten("Compose was too slow (one more attempt follows)") from error
 
 
-def _retry(compose: ComposeFiles, container: Container, replaceable: Collection[str]) -> None:
+def check_tag(compose: ComposeFiles, change: Change) -> dict[str, str]:
+    """Prove on a copy that `write_tag` would work, and return the service's variables that it would change.
+
+    Raises NotWritten.
+    """
+    variables: dict[str, str] = {}
+    with _attempt(CHECK_S) as until:
+        for service in change.versions:
+            with _checked_edit(compose, change, service, until) as checked:
+                variables |= {} if checked is None else checked.variables_of(change.service)
+    return variables
+
+
+def edit_by_hand(container: Container, named: str, versions: Sequence[str]) -> str:
+    """Say what a person has to edit. The files name the image `named`. The first version is the service's own."""
+    tags, files = list(dict.fromkeys(map(unpinned, versions))), files_of(container)
+    with suppress(OSError, ValueError, NotWritten):
+        service = container.labels.get(f"{COMPOSE}service", "")
+        new = _with_tag(named, tags[0], [named])
+        for edit in tag_edits(_contents(files), _contents(env_files_of(container)), service, named, new):
+            if edit.variable:
+                return f"set {edit.variable}={edit.new} in {edit.file}"
+            return f"put {' and '.join(tags)} into {edit.file}"
+    return f"put {' and '.join(tags)} into {', '.join(files)}"
+
+
+def _retry(compose: ComposeFiles, change: Change) -> None:
     try:
-        log.info("tag written late", container=container.name, file=_attempt(compose, container, replaceable, RETRY_S))
+        log.info("tag written late", container=change.container.name, file=_write(compose, change, RETRY_S))
     except NotWritten as reason:
-        log.warning("tag not written", container=container.name, reason=str(reason))
+        log.warning("tag not written", container=change.container.name, reason=str(reason))
 
 
-def _attempt(compose: ComposeFiles, container: Container, replaceable: Collection[str], within_s: float) -> str:
+@contextmanager
+def _attempt(within_s: float) -> Iterator[float]:
+    """Yield the deadline. Whatever fails within the block raises NotWritten."""
     until = time.monotonic() + within_s
-    if not _LOCK.acquire(timeout=within_s / 2):
-        raise _TooSlow("another tag was still being written")
     try:
-        if _LATEST[_service_of(container)] != container.version:
-            raise NotWritten("the service has moved to another version")
-        return _write(compose, container, replaceable, until)
+        yield until
     except NotWritten as error:
         if time.monotonic() >= until:
             raise _TooSlow(str(error)) from error
@@ -93,6 +138,14 @@ def _attempt(compose: ComposeFiles, container: Container, replaceable: Collectio
         raise NotWritten(str(error)) from error
     except ValueError as error:
         raise NotWritten("the file cannot be parsed") from error
+
+
+@contextmanager
+def _locked(timeout_s: float) -> Iterator[None]:
+    if not _LOCK.acquire(timeout=timeout_s):
+        raise _TooSlow("another tag was still being written")
+    try:
+        yield
     finally:
         _LOCK.release()
 
@@ -101,32 +154,77 @@ def _service_of(container: Container) -> tuple[str, ...]:
     return (*files_of(container), container.labels.get(f"{COMPOSE}service", ""))
 
 
-def _write(compose: ComposeFiles, container: Container, replaceable: Collection[str], until: float) -> str:
-    service = container.labels.get(f"{COMPOSE}service", "")
+def _write(compose: ComposeFiles, change: Change, within_s: float) -> str:
+    written = ""
+    with _attempt(within_s) as until, _locked(within_s / 2):
+        if _LATEST[_service_of(change.container)] != change.version:
+            raise NotWritten("the service has moved to another version")
+        for service in change.versions:
+            with _checked_edit(compose, change, service, until) as checked:
+                if checked is not None:
+                    _replace(checked.edit.file, checked.edit.before, checked.draft)
+                    _confirm(checked, compose.project(change.container, until))
+                    written = written or checked.edit.file
+    return written
+
+
+class _Checked(Record):
+    """An edit, the copy of its file that has it, and the project as Compose resolves it without and with that copy."""
+
+    edit: Edit
+    draft: Path
+    before: Mapping[str, Any]
+    after: Mapping[str, Any]
+
+    def variables_of(self, service: str) -> dict[str, str]:
+        """Those that the edit changes. The copy cannot show that the service has the edited file as its `env_file`."""
+        old, new = (_environment(project, service) for project in (self.before, self.after))
+        changed = {name: value for name, value in new.items() if value is not None and value != old.get(name)}
+        return changed | ({self.edit.variable: self.edit.new} if old.get(self.edit.variable) == self.edit.old else {})
+
+
+@contextmanager
+def _checked_edit(compose: ComposeFiles, change: Change, service: str, until: float) -> Iterator[_Checked | None]:
+    """Yield the edit that gives one service its new tag, or None if the files name that tag already."""
+    container, version = change.container, change.versions[service]
     # These are read before Compose reads them, so that any later change by a person is noticed.
     files, env_files = _contents(files_of(container)), _contents(env_files_of(container))
     project = compose.project(container, until)
     if project is None:
-        raise NotWritten("docker compose config fails, or cannot read the files")
+        raise Unresolved("docker compose config fails, or cannot read the files")
     old = image_named(project, service)
-    if same_tag(old, container.version) and "@" not in old:
-        return ""
-    new = _with_tag(old, container.version, replaceable)
-    expected = copy.deepcopy(project)
-    expected["services"][service]["image"] = new
-    problem = "the tag is not in an image: value of this service or in a line of its env file, or is behind an anchor"
+    if same_tag(old, version) and "@" not in old:
+        yield None
+        return
+    new = _with_tag(old, version, change.replaceable if service == change.service else [old])
+    problem = "the tag is not in an image: value of this service or in a line of its env file"
     for edit in islice(tag_edits(files, env_files, service, old, new), EDITS_MAX):
         with _copy_beside(edit.file, edit.after) as draft:
             result = compose.project(_reading(container, edit.file, draft), until)
-            if result == expected:
-                _replace(edit.file, edit.before, draft)
-                _confirm(edit, compose.project(container, until), expected)
-                return edit.file
+            if result is not None and image_named(result, service) == new:
+                moving = {*change.members, *change.versions}
+                if _without_tags(result, moving) != _without_tags(project, moving):
+                    raise NotWritten("something else in the project uses the same value")
+                yield _Checked(edit=edit, draft=draft, before=project, after=result)
+                return
         if result is None:
             problem = "docker compose config could not check the edit"
-        elif image_named(result, service) == new:
-            raise NotWritten("something else in the project uses the same value", edit.file)
     raise NotWritten(problem)
+
+
+def _without_tags(project: Mapping[str, Any], moving: Collection[str]) -> dict[str, Any]:
+    """Return the project without what a new tag may change: its members' images and variables, and its anchors."""
+    own = {key: value for key, value in project.items() if not key.startswith("x-")}
+    services = {
+        name: {**each, "image": None, "environment": None} if name in moving else each
+        for name, each in project["services"].items()
+    }
+    return own | {"services": services}
+
+
+def _environment(project: Mapping[str, Any], service: str) -> Mapping[str, str | None]:
+    found: Mapping[str, str | None] = project["services"].get(service, {}).get("environment") or {}
+    return found
 
 
 def _contents(files: Collection[str]) -> dict[str, bytes]:
@@ -155,18 +253,28 @@ def _reading(container: Container, file: str, draft: Path) -> Container:
     return replace(container, labels={**container.labels, label: swapped})
 
 
-def _confirm(edit: Edit, result: Mapping[str, Any] | None, expected: Mapping[str, Any]) -> None:
-    """Take the edit back and raise NotWritten, unless the project resolves as expected.
+def _confirm(checked: _Checked, result: Mapping[str, Any] | None) -> None:
+    """Take the edit back and raise NotWritten, unless the project resolves as it did with the copy.
 
-    The copy cannot show that the project also reads the file by its name, as an `env_file` or through `extends`.
+    The copy cannot show that the project also reads the file by its name. As an `env_file`, that only passes the
+    edited variable on. Through `extends`, it may move another service.
     """
-    if result == expected:
+    edit = checked.edit
+    if result is not None and _without_variable(result, edit) == _without_variable(checked.after, edit):
         return
     with _copy_beside(edit.file, edit.before) as original:
         _replace(edit.file, edit.after, original)
     if result is None:
         raise NotWritten("docker compose config could not check the edit")
-    raise NotWritten("something else in the project reads the same file, such as an env_file", edit.file)
+    raise NotWritten("something else in the project reads the same file")
+
+
+def _without_variable(project: Mapping[str, Any], edit: Edit) -> dict[str, Any]:
+    services = {
+        name: {**each, "environment": {**_environment(project, name), edit.variable: None}}
+        for name, each in project["services"].items()
+    }
+    return {**project, "services": services}
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import JOB_RUN_MAX, Container, ExitCause
 from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.versions import RUN_JOB_BY_HAND
+from fleetwarden.domain.releases.versions import RUN_JOB_BY_HAND
 from fleetwarden.domain.specs.follow import FollowBlock
 
 __all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings", "unrun_jobs"]

@@ -18,10 +18,10 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import LAST_OUTPUT, redact_error
+from fleetwarden.domain.redaction import redact_error
+from fleetwarden.domain.releases.versions import BACKUP_FAILED
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.backup import EXECS, WITHOUT_BACKUP, Backup, BackupState
-from fleetwarden.domain.rollouts.versions import BACKUP_FAILED
 from fleetwarden.domain.specs.rollout import BEFORE_S_MAX, Before
 
 __all__ = ["Backups", "before_of", "skipped_backup"]
@@ -75,10 +75,13 @@ class Backups:
             return Backup(state=BackupState.RUNNING, timeout_s=timeout_s)
         if found["ExitCode"] == DETACHED and not self._background.begun(self._key, self._exec):
             return Backup(state=BackupState.LOST, timeout_s=timeout_s)
-        detail = self._background.failure(self._key, self._exec)
-        if found["ExitCode"] is None and not detail:
+        error = self._background.failure(self._key, self._exec)
+        if found["ExitCode"] is None and not error:
             return Backup(state=BackupState.CREATED, timeout_s=timeout_s)
-        return Backup(state=BackupState.ENDED, timeout_s=timeout_s, exit_code=found["ExitCode"], detail=detail)
+        output = self._background.output(self._key, self._exec)
+        return Backup(
+            state=BackupState.ENDED, timeout_s=timeout_s, exit_code=found["ExitCode"], error=error, output=output
+        )
 
     def step(self) -> None:
         """Start the exec that the last step has created, or else create one."""
@@ -115,7 +118,7 @@ class Backups:
         return max(running, key=lambda each: each.serving)
 
     def _run(self, container_id: str) -> str:
-        """Returns its last output, or why that is unknown."""
+        """Keep its last output. Return why that is unknown, or ""."""
         assert self._before is not None
         endpoint, command = self._operation.endpoint, self._before.command
         capture = Capture(endpoint, None, LINES_MAX, BYTES_MAX)
@@ -125,4 +128,5 @@ class Backups:
             lines = capture.of_command(container, command, output) if container else ()
         except EngineError as error:
             return redact_error(str(error), command, self._own.env)
-        return f"{LAST_OUTPUT}{' | '.join(lines)}" if lines else ""
+        self._background.keep_output(self._key, self._exec, " | ".join(lines))
+        return ""

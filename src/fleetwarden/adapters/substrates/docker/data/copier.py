@@ -15,6 +15,7 @@ import msgspec
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.data.databases import PREFIX
 from fleetwarden.adapters.substrates.docker.data.places import Mount, location, mount_at, within
 from fleetwarden.adapters.substrates.docker.programs import facts
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -78,6 +79,7 @@ class Folder(Record):
             "destination": self.mount.destination,
             "below": "" if below == "." else below,
             "shared": self.path in sharing.shared,
+            "database": self.path.startswith(PREFIX),
             "excluded": [posixpath.relpath(each, self.path) for each in excluded],
         }
 

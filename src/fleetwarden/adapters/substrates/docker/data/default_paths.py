@@ -12,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.fleet import Service
 
-__all__ = ["data_paths", "snapshot_paths"]
+__all__ = ["copies_unasked", "data_paths", "snapshot_paths"]
 
 _LOG_OR_CACHE = re.compile(r"(?i)/([\w.]*[-_.])?(logs?|caches?|tmp|temp|transcodes?)$|^/(var/)?(run|log|cache|tmp)/")
 _OF_HOST = re.compile(
@@ -29,10 +29,16 @@ def snapshot_paths(service: Service, replicas: Sequence[Replica], declared: Decl
     block, first = service.rollout, replicas[0]
     if block.snapshot is None or block.snapshot.paths:
         return () if block.snapshot is None else block.snapshot.paths
-    if not first.container.has_volume or block.reversible or first.job:
-        return ()
-    keeps_serving = len(replicas) > 1 or starts_first(service, first.container, declared)
-    return () if keeps_serving else data_paths(first.settled)
+    is_copied = first.container.has_volume and copies_unasked(service, replicas, declared)
+    return data_paths(first.settled) if is_copied else ()
+
+
+def copies_unasked(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> bool:
+    """Whether a deploy chooses by itself what to copy: it stops the service anyway, and no setting says otherwise."""
+    block, first = service.rollout, replicas[0]
+    if block.snapshot is None or block.snapshot.paths or block.reversible or first.job:
+        return False
+    return len(replicas) == 1 and not starts_first(service, first.container, declared)
 
 
 def data_paths(container: Container) -> tuple[str, ...]:

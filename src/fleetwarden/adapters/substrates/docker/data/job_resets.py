@@ -14,9 +14,10 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
-from fleetwarden.domain.rollouts.report import stale_job_note
+from fleetwarden.wording.sentences import say
 
 __all__ = ["JobResets", "move_tag"]
 
@@ -78,7 +79,7 @@ class JobResets:
     def _warning(self, name: str, image: Image) -> str:
         """The registry or the Compose files may still name the later image."""
         if same_tag(image.version, list(self._pairs[name].values())[-1].version):
-            return "once prune --all has run, " * bool(image.id) + stale_job_note(f"its job {name}")
+            return "once prune --all has run, " * bool(image.id) + say(Note.JOB_HAS_LATER_IMAGE.of(job=name))
         if self._operation.spec.override_file or self._operation.call.request.kind != Kind.ROLLBACK:
             return ""
         return f"make sure that its job {name} has the tag {unpinned(image.version)} in the Compose file"

@@ -24,11 +24,10 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import Image
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.redaction import LAST_OUTPUT
+from fleetwarden.domain.releases.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
 from fleetwarden.domain.rollouts.jobs import Job, JobState
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
-from fleetwarden.domain.rollouts.versions import JOB_FAILED, JOB_IMAGES, JOB_UNAVAILABLE
 
 __all__ = ["Jobs"]
 
@@ -92,15 +91,19 @@ class Jobs:
         tidy = new.name == labels.replica_name(new.name) and all(
             each.id != new.labels[labels.REPLACES] for each in others
         )
-        return Job(name=name, state=JobState.ENDED, failure=self._failure(new), tidy=tidy)
+        return Job(name=name, state=JobState.ENDED, failure=self._failure(new), output=self._output(new), tidy=tidy)
 
     def _failure(self, job: Container) -> str:
         if job.start_error:
             return f"could not start; {job.masked_start_error}"
         if not job.exit_code:
             return "was stopped, so its result is unknown" * self._was_stopped(job)
-        output = excerpt(Capture(self._endpoint, None, LINES_READ, BYTES_READ).tail(job).lines)
-        return job.exit_description + f"; {LAST_OUTPUT}{output}" * bool(output)
+        return job.exit_description
+
+    def _output(self, job: Container) -> str:
+        if job.start_error or not job.exit_code:
+            return ""
+        return excerpt(Capture(self._endpoint, None, LINES_READ, BYTES_READ).tail(job).lines)
 
     def _was_stopped(self, job: Container) -> bool:
         """A job may exit with 0 on SIGTERM. Without the engine's events, a shutdown shows in the other containers."""

@@ -64,7 +64,8 @@ def _writes(operation: Operation, container: Container) -> bool:
     """Whether its processes write to a disk within `QUIET_S`. False if that cannot be seen."""
     engine = operation.engine
     with suppress(EngineError):
-        body = helper_containers.joining(engine, container.id, "writes", {"wait_s": QUIET_S})
+        job = {"wait_s": QUIET_S, "signal": container.stop_signal, "is_first": "pid" not in container.namespaces}
+        body = helper_containers.joining(engine, container.id, "writes", job)
         return bool(
             helper_containers.run(engine, f"fleetwarden-writes-{container.id[:12]}", body, 6 * QUIET_S)[0].get("writes")
         )

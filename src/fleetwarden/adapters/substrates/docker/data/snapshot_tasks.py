@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from functools import cached_property, partial
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from threading import Thread
 
 from msgspec.structs import replace
 
@@ -13,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
+from fleetwarden.adapters.substrates.docker.data.databases import service_in
 from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.neighbours import Neighbours
 from fleetwarden.adapters.substrates.docker.data.places import (
@@ -31,20 +34,17 @@ from fleetwarden.adapters.substrates.docker.workloads.state import CopyFacts
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.rollout_state import Failed, Rollout, Task
-from fleetwarden.domain.rollouts.applications import application_of
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Occasion, Run, Snapshot, snapshot_id
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
-__all__ = ["InBackground", "SnapshotTasks", "is_member"]
+__all__ = ["SnapshotTasks", "is_member"]
 
 LOCATE = "locate"  # the first container of a check
-REMOVAL = " remove copies"
 WAYS_ON = "to update it without a copy, set rollout.snapshot: off"
-
-InBackground = Callable[[str, Callable[[Operation], str | None]], None]
 
 
 def is_member(operation: Operation, container: Container) -> bool:
@@ -58,7 +58,8 @@ def is_member(operation: Operation, container: Container) -> bool:
 class SnapshotTasks:
     """For one view or step. `own` has the data at `paths`, and `source` is the snapshot that a restore would take.
 
-    `old` are the containers that the rollout has not replaced.
+    `old` are the containers that the rollout has not replaced. `databases` stop with the service, and `left_out` says
+    why its other databases have no copy.
     """
 
     def __init__(
@@ -69,6 +70,8 @@ class SnapshotTasks:
         old: Sequence[Container],
         paths: Sequence[str],
         source: str,
+        databases: Sequence[Container] = (),
+        left_out: Mapping[str, str] = {},
     ) -> None:
         self._operation, self._rollout, self._own, self._old = operation, rollout, own, old
         self._paths, self._source = paths, source
@@ -76,7 +79,10 @@ class SnapshotTasks:
         self._block = operation.call.service.rollout.snapshot or SnapshotBlock()
         self._deploys = operation.call.request.kind == Kind.DEPLOY
         self._first = Task.COPY if self._deploys else Task.RESTORE  # the task that the check precedes
-        self._is_member = partial(is_member, operation)
+        self._database_ids, self._left_out = {each.id for each in databases}, left_out
+
+    def _is_member(self, container: Container) -> bool:
+        return container.id in self._database_ids or is_member(self._operation, container)
 
     # Results
 
@@ -149,7 +155,8 @@ class SnapshotTasks:
         if report.changed:
             yield f"{listed(list(report.changed))} had no copy, and has changed since the update"
         left_out = self._endpoint.state.copy_facts(self._operation.spec.selector, self._source).left_out
-        if others := [path for path in left_out if path not in report.changed]:
+        named = {*report.changed, *(self._left_out if self._deploys else ())}  # a failed deploy names its databases
+        if others := [path for path in left_out if path not in named]:
             yield f"{listed(others)} had no copy, and was left as it is"
         if report.cut:
             parts = self._mounted_parts(copier.folders_of(self._own, self._source_folders))
@@ -163,7 +170,8 @@ class SnapshotTasks:
         for path in self._paths:
             if (mount := mount_at(self._own, path)) is None:
                 return f"{path} is in no writable volume or bind mount: correct rollout.snapshot"
-            if any(location(each, path) != location(self._own, path) for each in self._old):
+            replicas = () if service_in(path) else self._old
+            if any(location(each, path) != location(self._own, path) for each in replicas):
                 return f"each replica has its own {path}, which a snapshot cannot hold: use a named volume"
             inner = (
                 each.destination for each in writable_mounts(self._own) if each != mount and self._sharing.declared
@@ -334,7 +342,7 @@ class SnapshotTasks:
         elif task != Task.CHECK:
             report = self._report(Task(task))
             if report.copied is not None or (helper.state == "exited" and not helper.exit_code):
-                left_out = report.left_out_with(self._sharing)
+                left_out = report.left_out_with(self._sharing) | dict(self._left_out)
                 self._record(Task(task), complete=True, size_kb=report.copied, left_out=left_out)
         self._operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
 
@@ -345,7 +353,7 @@ class SnapshotTasks:
         needed = rollout.halt is None or self._first in rollout.tasks or rollout.data is DataState.RESTORING
         return "" if needed else volumes.volume_name(snapshot_id(self._key, self._first))
 
-    def tidy(self, in_background: InBackground) -> None:
+    def tidy(self) -> None:
         operation, rollout = self._operation, self._rollout
         self._unlock_writers()
         stored = volumes.all_snapshots(self._engine)
@@ -371,15 +379,12 @@ class SnapshotTasks:
             operation.write(path, method="DELETE")
         if removed := [each.id for each in surplus]:
             self._endpoint.state.forget_copies(operation.spec.selector, removed)
-            in_background(REMOVAL, lambda _: self._remove_files(removed))
+            Thread(target=self._remove_files, args=(removed,), name="docker-copy", daemon=True).start()
 
-    def _remove_files(self, snapshots: Sequence[str]) -> str:
-        """A later check removes whatever this leaves."""
-        try:
+    def _remove_files(self, snapshots: Sequence[str]) -> None:
+        """The service may be down meanwhile, so nothing waits for this. A later check removes whatever it leaves."""
+        with suppress(EngineError):
             snapshot_store.remove_files(self._engine, snapshots, self._block.image)
-        except EngineError as error:
-            return str(error)
-        return ""
 
     def _unlock_writers(self) -> None:
         if locked := self._facts(Task.RESTORE).locked:

@@ -135,7 +135,8 @@ def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
 
 def is_kept(endpoint: Endpoint, selector: str, snapshot: Snapshot) -> bool:
     """Whether only a person may remove it, since it may hold writes that exist nowhere else."""
-    return snapshot.replaced or endpoint.state.copy_facts(selector, snapshot.id).unrestored
+    is_latest_data = snapshot.occasion in (Occasion.RESTORE, Occasion.CRASH)
+    return is_latest_data or endpoint.state.copy_facts(selector, snapshot.id).unrestored
 
 
 def ordinary(endpoint: Endpoint, selector: str, stored: Sequence[Snapshot]) -> list[Snapshot]:

@@ -20,6 +20,7 @@ from fleetwarden.adapters.substrates.docker.data.places import Places, folders_t
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.state import Vanished
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts.snapshots import Listing, Occasion, Snapshot, StoredFile
@@ -53,6 +54,23 @@ class StoredCopies:
 
     def take(self, snapshot: str) -> None:
         """Begin a copy beside the running service. Raises Refused if it has no data."""
+        request, sharing = self._prepare(snapshot, Occasion.REQUEST)
+        Thread(target=self._take, args=(snapshot, request, sharing), name="docker-copy", daemon=True).start()
+
+    def take_after_crash(self, snapshot: str, crash: Vanished) -> None:
+        """Copy the data of a container that has exited, and wait for that. Raises Refused if it has no data."""
+        request, sharing = self._prepare(snapshot, Occasion.CRASH)
+        self._endpoint.state.record_copy(self._spec.selector, snapshot, crash=crash)
+        self._take(snapshot, request, sharing)
+
+    def remove(self, snapshot: str) -> None:
+        for stored in volumes.snapshots(self._engine, self._spec):
+            if stored.id == snapshot:
+                volumes.remove(self._endpoint, self._spec.selector, stored, self._block.image)
+        self._endpoint.state.forget_copies(self._spec.selector, [snapshot])
+
+    def _prepare(self, snapshot: str, occasion: Occasion) -> tuple[Json, copier.Sharing]:
+        """Create the volume of a copy, and return the request for its copier."""
         own = self._container()
         paths = folders_to_copy(own, self._block.paths or data_paths(own))
         if not paths:
@@ -69,11 +87,11 @@ class StoredCopies:
         mounted, folders = {"store": snapshot_store.STORE}, copier.folders_of(own, paths)
         request = copier.copier_request(self._image(), "take", job, mounted, folders, sharing)
         request["Labels"][labels.ACTION] = snapshot
-        described = volumes.new_snapshot(snapshot, own.revision, paths, self._endpoint.clock.now(), Occasion.REQUEST)
+        described = volumes.new_snapshot(snapshot, own.revision, paths, self._endpoint.clock.now(), occasion)
         self._endpoint.state.record_copy(self._spec.selector, snapshot, complete=False)
         body = volumes.description(described, self._spec, paths, sharing, store)
         self._engine.write("POST", "/volumes/create", body, {}, READ_TIMEOUT_S)
-        Thread(target=self._take, args=(snapshot, request, sharing), name="docker-copy", daemon=True).start()
+        return request, sharing
 
     def _take(self, snapshot: str, request: Json, sharing: copier.Sharing) -> None:
         state, selector = self._endpoint.state, self._spec.selector

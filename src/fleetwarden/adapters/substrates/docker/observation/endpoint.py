@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from threading import Lock
 
@@ -68,6 +69,8 @@ class Endpoint:
         self.pruned: dict[str, set[str]] = {}  # by selector, as of its latest read alone
         self.uninspectable: set[str] = set()  # the ids of images whose defaults are unknown
         self.measured: set[str] = set()  # the volumes of snapshots whose size the engine was asked for
+        self.attempted_copies: set[str] = set()  # the ids of those that this plane has begun after a crash
+        self.absent_copies: dict[str, dict[str, float]] = {}  # by selector and id: since when one lacks its volume
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
@@ -94,7 +97,7 @@ class Endpoint:
 
         An action reads its workload alone and is not `observing`, so it always gets the whole list.
         """
-        acting, remembered = self._in_action(), self.state.container_ids()
+        acting, remembered = self.in_action(), self.state.container_ids()
         self.listed = listed = self._list(selectors, acting, observing=observing)
         self._jobs = jobs_among(listed)
         self._forget(remembered.difference(entry.id for entry in listed))
@@ -111,7 +114,7 @@ class Endpoint:
                 self.state.record_removal(container_id, self.clock.now())
         if probe_at is not None and self.probe(list(groups.values()), probe_at):
             groups = {selector: list(map(self.checks.applied_to, group)) for selector, group in groups.items()}
-        acting |= self._in_action()
+        acting |= self.in_action()
         found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
         self.last.update(found)
         return found
@@ -153,9 +156,7 @@ class Endpoint:
         # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
         by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
         job = declared or (by_itself and container.ended_like_a_job and self._others_restart(container))
-        status, detail = container.status(
-            cause, job=job, secrets=lambda: container_variables(self.engine, self.compose, container, fresh=False)
-        )
+        status, detail = own_state = container.status(cause, job=job)
         lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
         starting_since, history = self._starting_since(container), self.state.history(container.id)
@@ -196,12 +197,15 @@ class Endpoint:
             detail = f"{container.exit_description}, and may be a job; if so, label it {labels.JOB}=true"
         # A stop resets the count of crashes, but the engine keeps that of restarts until the next start.
         restarted_cleanly = container.alive and container.restart_count > history.crashes + 1
+        secrets = partial(container_variables, self.engine, self.compose, container, fresh=False)
+        is_down_by_itself = status is InstanceStatus.DOWN and (status, detail) == own_state
         return Replica(
             container=container,
             leftover=leftover,
             cause=cause,
             status=status,
             detail=detail,
+            output=container.failed_probe_line(secrets) if is_down_by_itself else "",
             on_request_only=on_request_only,
             cannot_start=cannot_start,
             restart_due=restart_due,
@@ -214,6 +218,7 @@ class Endpoint:
             incurable=bool(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
+            companion=history.companion,
             recycles=restarted_cleanly and any(run.recycled for run in earlier),
         )
 
@@ -296,7 +301,7 @@ class Endpoint:
         others = filter(None, (self.inventory.details(each) for each in near if each.id not in own))
         self.sharers[spec.selector] = next((each.name for each in others if own & {*each.namespaces.values()}), "")
 
-    def _in_action(self) -> set[str]:
+    def in_action(self) -> set[str]:
         with self._lock:
             now = self.clock.monotonic()
             return {selector for selector, until in self._rolling.items() if until > now}.union(*self._acting)

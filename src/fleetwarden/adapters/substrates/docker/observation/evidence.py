@@ -6,18 +6,23 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError
 from fleetwarden.adapters.substrates.docker.client.helper_containers import unframe
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD, Container, environment_of
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
+from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 
-__all__ = ["Capture"]
+__all__ = ["Capture", "LogSource", "container_source", "task_sources"]
 
 
 class _Tail(NamedTuple):
@@ -27,6 +32,47 @@ class _Tail(NamedTuple):
     cut: bool = False
     partly_masked: tuple[str, ...] = ()
     unmasked: tuple[str, ...] = ()
+
+
+class LogSource(NamedTuple):
+    """A replica, the engine's path for its log or "", and what masks that log. `variables` may read the engine."""
+
+    replica: InstanceEvidence
+    path: str
+    variables: Callable[[], Mapping[str, str] | None]
+    env: Mapping[str, str]
+
+
+def container_source(endpoint: Endpoint, replica: Replica) -> LogSource:
+    container = replica.container
+    evidence = InstanceEvidence(
+        id=replica.name,
+        status=replica.status.value,
+        version=container.version,
+        started_at=container.started_at or None,
+        ended=container.exit_description if container.state in ("exited", "restarting") else "",
+    )
+    variables = partial(container_variables, endpoint.engine, endpoint.compose, container)
+    return LogSource(evidence, f"/containers/{container.id}", variables, container.env)
+
+
+def task_sources(endpoint: Endpoint, spec: DockerSpec) -> Iterator[LogSource]:
+    """The log of a slot that is down is that of the task which has exited."""
+    for service in read_services(endpoint.engine, [spec.swarm]).values():
+        for name, tasks in service.slots.items():
+            instance = service.instance(name)
+            down = instance.status is InstanceStatus.DOWN
+            task = service.exits(name)[0] if down else tasks[0]
+            evidence = InstanceEvidence(
+                id=name,
+                status=instance.status.value,
+                version=instance.version,
+                started_at=instance.started_at,
+                ended=instance.detail if down else "",
+            )
+            path = f"/tasks/{task['ID']}" if container_of(task) else ""
+            env = environment_of(task["Spec"].get("ContainerSpec", {}))
+            yield LogSource(evidence, path, partial(task_variables, task["Spec"], service.labels), env)
 
 
 class Capture:
@@ -39,35 +85,30 @@ class Capture:
     def containers(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
         for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
-                container = replica.container
-                tail = self._log(container)
-                yield InstanceEvidence(
-                    id=replica.name,
-                    status=replica.status.value,
-                    version=container.version,
-                    started_at=container.started_at or None,
-                    ended=container.exit_description if container.state in ("exited", "restarting") else "",
-                    **tail._asdict(),
-                )
+                evidence = container_source(self._endpoint, replica).replica
+                since_restart = self._since_restart(replica.container)  # first, so that no line of the crash counts
+                yield replace(evidence, since_restart=since_restart, **self._log(replica.container)._asdict())
+
+    def _since_restart(self, container: Container) -> int:
+        """Count the lines that a named replica has written since the engine restarted it after a crash."""
+        if self._only is None or not container.restart_count or container.state != "running":
+            return 0
+        query = {
+            "stdout": 1,
+            "stderr": 1,
+            "tail": self._lines_max,
+            "since": f"{to_wall(container.started_at) / SECOND:.6f}",
+        }
+        try:
+            return len(unframe(self._endpoint.engine.read(f"/containers/{container.id}/logs", **query)).splitlines())
+        except EngineError:  # some logging drivers cannot be read
+            return 0
 
     def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
-        for service in read_services(self._endpoint.engine, [spec.swarm]).values():
-            for name, tasks in service.slots.items():
-                if self._only is None or name in self._only:
-                    instance = service.instance(name)
-                    down = instance.status is InstanceStatus.DOWN
-                    task = service.exits(name)[0] if down else tasks[0]
-                    path, variables = f"/tasks/{task['ID']}", partial(task_variables, task["Spec"], service.labels)
-                    env = environment_of(task["Spec"].get("ContainerSpec", {}))
-                    tail = self._tail(path, variables, env, withheld()) if container_of(task) else _Tail()
-                    yield InstanceEvidence(
-                        id=name,
-                        status=instance.status.value,
-                        version=instance.version,
-                        started_at=instance.started_at,
-                        ended=instance.detail if down else "",
-                        **tail._asdict(),
-                    )
+        for source in task_sources(self._endpoint, spec):
+            if self._only is None or source.replica.id in self._only:
+                tail = self._tail(source.path, source.variables, source.env, withheld()) if source.path else _Tail()
+                yield replace(source.replica, **tail._asdict())
 
     def tail(self, container: Container) -> _Tail:
         """The container's last lines, fit to be stored and sent."""
@@ -87,7 +128,8 @@ class Capture:
         self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
     ) -> _Tail:
         try:
-            output = unframe(self._endpoint.engine.read(f"{path}/logs", stdout=1, stderr=1, tail=self._lines_max + 1))
+            query = {"stdout": 1, "stderr": 1, "tail": self._lines_max + 1}
+            output = unframe(self._endpoint.engine.read(f"{path}/logs", **query))
         except EngineError:  # some logging drivers cannot be read
             output = b""
         return self._redacted(output, variables, env, instead)

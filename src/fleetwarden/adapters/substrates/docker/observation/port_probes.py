@@ -24,7 +24,8 @@ from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.domain.fleet import Listening, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollouts.serving import regression
+from fleetwarden.domain.sentences import listed
+from fleetwarden.domain.watches.serving import regression
 from fleetwarden.ports.system import Clock
 
 __all__ = ["PortProbes", "is_probed"]
@@ -84,7 +85,8 @@ class PortProbes:
         silent = [port for each in known for port in each.ports if port not in spoke_http]
         awaited = [port for port in container.published if any(port in each.ports for each in known)]
         should_listen = container.published or any(each.ports for each in known)
-        facts = self._probe(container, "ask", wait_s=confirm_s if should_listen else 0, awaited=awaited, silent=silent)
+        wait_s, http = confirm_s if should_listen else 0, sorted(spoke_http) if confirm_s else []
+        facts = self._probe(container, "ask", wait_s=wait_s, awaited=awaited, silent=silent, http=http)
         ports = {int(port): status for port, status in facts["ports"].items()} if "ports" in facts else None
         self._answers[container.id] = _Answer(run=container.identity, at_s=self._clock.monotonic(), ports=ports)
         if ports is not None and (own is None or not regression(own, ports)):  # a revision keeps its best answer
@@ -110,7 +112,9 @@ class PortProbes:
         wait = self._state.history(container.id).port_wait
         if wait is None or container.health or not container.alive:
             return container
-        return replace(container, health="starting", probe_output="it does not listen yet", startup_s=wait.limit_s)
+        ports = f"port {listed([str(each) for each in wait.ports])}" if wait.ports else "any port that others can reach"
+        output = f"it does not listen on {ports}, as the previous release did"
+        return replace(container, health="starting", probe_output=output, startup_s=wait.limit_s)
 
     def has_listened(self, service: Service, container: Container) -> bool:
         """Watch a new container until it listens, and return whether it has done so in any run."""

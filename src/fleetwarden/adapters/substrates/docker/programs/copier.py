@@ -386,6 +386,7 @@ def _is_ordinary(stored: Copy) -> bool:
 
 
 def remove(job: Job) -> None:
+    os.nice(19)
     for snapshot in job["expendable"]:
         _remove(snapshot)
 

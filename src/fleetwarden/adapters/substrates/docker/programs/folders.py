@@ -81,6 +81,7 @@ class Folder:
 
     def __init__(self, number: int, given: Mapping[str, Any]) -> None:
         self.number, self.shared = str(number), bool(given["shared"])
+        self.is_database = bool(given.get("database"))  # as a whole, whatever its files are called
         self._mount, self._destination = str(given["mount"]), str(given["destination"])
         self._declared = joined(self._mount, given["below"])
         self.scope = Scope(dict.fromkeys(given["excluded"], False))

@@ -20,7 +20,10 @@ __all__ = ["TASKS"]
 
 PORTS_MAX = 16  # the lowest
 GREETING_S, ANSWER_S, ANSWER_BYTES_MAX = 0.2, 5.0, 2**22
-_LISTEN, _ENGINE_DNS = "0A", "127.0.0.11"
+HANG_S, NO_ANSWER = 15.0, 599  # that status is `serving.NO_ANSWER`
+_LISTEN, _CONNECTED, _ENGINE_DNS = "0A", "01", "127.0.0.11"
+_FIRST_USER_OID = 16_384  # PostgreSQL names the files of its own tables by lower numbers
+_OF_MYSQL = ("mysql", "sys", "performance_schema", "lost+found")
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
 _DATABASE = re.compile(
     r"postgres|postmaster|mysqld|mariadbd|redis|valkey|keydb|mongo[ds]|memcached|clickhouse|sqlservr"
@@ -41,13 +44,16 @@ class Listener(NamedTuple):
     program: str | None  # None if its owner is unknown
 
 
-def _sockets() -> Iterator[tuple[str, int, str]]:
-    """Yield the address, port and inode of each listening socket of this network namespace."""
+def _sockets(state: str = _LISTEN) -> Iterator[tuple[str, int, str]]:
+    """Yield the address, own port and inode of this network namespace's sockets in one state.
+
+    The address of a listening socket is its own, and that of a connected one is its peer's.
+    """
     for table, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
         with suppress(FileNotFoundError), open(f"/proc/net/{table}") as rows:
             for fields in (row.split() for row in rows):
-                if fields[3] == _LISTEN:
-                    digits, port = fields[1].split(":")
+                if fields[3] == state:
+                    digits, port = fields[1 if state == _LISTEN else 2].split(":")[0], fields[1].split(":")[1]
                     words = (int(digits[at : at + 8], 16) for at in range(0, len(digits), 8))
                     packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
                     yield socket.inet_ntop(family, packed).removeprefix("::ffff:"), int(port, 16), fields[9]
@@ -86,19 +92,26 @@ def _listeners(job: Job) -> dict[int, Listener]:
     return dict(sorted(found.items())[:PORTS_MAX])
 
 
-def _status(port: int, listener: Listener) -> int:
-    """Return the status of `GET /`, or 0 if the port does not answer in HTTP. The whole answer is read."""
+def _status(port: int, listener: Listener, *, spoke_http: bool) -> int:
+    """Return the status of `GET /`, or 0 if the port does not answer in HTTP. The whole answer is read.
+
+    A port that `spoke_http` in an earlier release gets longer, and its silence is a fault.
+    """
     answer = b""
-    with suppress(OSError), _connect(listener.address, port) as connection:
-        connection.settimeout(GREETING_S)
-        with suppress(TimeoutError):
-            connection.recv(1)
-            return 0  # it speaks first
-        connection.settimeout(ANSWER_S)
-        connection.sendall(b"GET / HTTP/1.0\r\nUser-Agent: fleetwarden\r\n\r\n")
-        size, deadline = 0, time.monotonic() + ANSWER_S
-        while size < ANSWER_BYTES_MAX and time.monotonic() < deadline and (chunk := connection.recv(65_536)):
-            answer, size = (answer + chunk)[:16], size + len(chunk)
+    try:
+        with _connect(listener.address, port) as connection:
+            connection.settimeout(GREETING_S)
+            with suppress(TimeoutError):
+                connection.recv(1)
+                return 0  # it speaks first
+            connection.settimeout(HANG_S if spoke_http else ANSWER_S)
+            connection.sendall(b"GET / HTTP/1.0\r\nUser-Agent: fleetwarden\r\n\r\n")
+            size, deadline = 0, time.monotonic() + ANSWER_S
+            while size < ANSWER_BYTES_MAX and time.monotonic() < deadline and (chunk := connection.recv(65_536)):
+                answer, size = (answer + chunk)[:16], size + len(chunk)
+    except OSError as error:
+        if spoke_http and not answer and isinstance(error, TimeoutError):
+            return NO_ANSWER
     return int(found[1]) if (found := _STATUS_LINE.match(answer)) else 0
 
 
@@ -151,14 +164,42 @@ def ask(job: Job) -> None:
         if port not in _OTHER_PROTOCOLS and port not in job["silent"] and not _DATABASE.match(listener.program or "")
     ]
     while due:
-        statuses |= {port: _status(port, listeners[port]) for port in due}
+        statuses |= {port: _status(port, listeners[port], spoke_http=port in job["http"]) for port in due}
         due = [port for port in due if statuses[port] >= 500 and time.monotonic() < deadline]
         time.sleep(2 if due else 0)
     report(ports=statuses)
 
 
+def users(job: Job) -> None:
+    """Report a database server's ports, who is connected to those from outside, and how many databases have tables."""
+    ports = _listeners(job)
+    peers = {address for address, port, _ in _sockets(_CONNECTED) if port in ports}
+    outside = sorted(each for each in peers if not (each.startswith("127.") or each == "::1"))
+    folders = (f"/proc/{process}/cwd" for process in os.listdir("/proc") if process.isdecimal())
+    report(ports=list(ports), peers=outside, databases=max(map(_count_databases, folders)))
+
+
+def _count_databases(folder: str) -> int:
+    """Count those in the working directory of PostgreSQL or MySQL. Any other folder has none."""
+    with suppress(FileNotFoundError, ProcessLookupError):
+        if os.path.exists(f"{folder}/PG_VERSION"):
+            files = (os.listdir(f"{folder}/base/{each}") for each in os.listdir(f"{folder}/base") if each.isdecimal())
+            return sum(any(name.isdecimal() and int(name) >= _FIRST_USER_OID for name in own) for own in files)
+        if os.path.exists(f"{folder}/ibdata1"):
+            schemas = (each for each in os.scandir(folder) if each.is_dir() and each.name[0] not in "#.")
+            return sum(bool(set(os.listdir(each)) - {"db.opt"}) for each in schemas if each.name not in _OF_MYSQL)
+    return 0
+
+
 def writes(job: Job) -> None:
-    """Report whether the container's processes write to a disk within `wait_s`."""
+    """Report whether the container's processes write to a disk within `wait_s`, and may be saving.
+
+    A server that is process 1 and ignores its stop signal has not begun to stop, and only takes its clients' writes.
+    """
+    first = _fields_of("1")
+    if job["is_first"] and _ignores(first, job["signal"]) and not _SHELLS.match(first["Name"]):
+        report(writes=False)
+        return
     before = _written_bytes()
     time.sleep(job["wait_s"])
     report(writes=any(count > before.get(process, 0) for process, count in _written_bytes().items()))
@@ -176,11 +217,20 @@ def _written_bytes() -> dict[str, int]:
 def forward(job: Job) -> None:
     """Send the stop signal to the children of a shell that is process 1 and ignores it, as if it had used `exec`."""
     first = _fields_of("1")
-    if _SHELLS.match(first["Name"]) and not int(first["SigCgt"], 16) >> (job["signal"] - 1) & 1:
+    if _SHELLS.match(first["Name"]) and not _has_signal(first["SigCgt"], job["signal"]):
         for process in filter(str.isdecimal, os.listdir("/proc")):
             with suppress(OSError):
                 if _fields_of(process)["PPid"] == "1":
                     os.kill(int(process), job["signal"])
+
+
+def _ignores(fields: Mapping[str, str], signal: int) -> bool:
+    """Whether a process neither handles a signal, nor blocks it in order to wait for it."""
+    return not any(_has_signal(fields[name], signal) for name in ("SigCgt", "SigBlk"))
+
+
+def _has_signal(mask: str, signal: int) -> bool:
+    return bool(int(mask, 16) >> (signal - 1) & 1)
 
 
 def _fields_of(process: str) -> dict[str, str]:
@@ -188,4 +238,4 @@ def _fields_of(process: str) -> dict[str, str]:
         return {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
 
 
-TASKS: Mapping[str, Callable[[Job], None]] = {each.__name__: each for each in (listen, ask, writes, forward)}
+TASKS: Mapping[str, Callable[[Job], None]] = {each.__name__: each for each in (listen, ask, users, writes, forward)}

@@ -46,6 +46,8 @@ class Survey:
     def run(self) -> None:
         """Raises OSError if the folder cannot be read."""
         self._top = self._wrapped_folder()
+        if self.folder.is_database:
+            self.databases[""] = 0
         depth = len(self._top) + 1 if self._top else 0
         for path, entry, status in self.folder.entries():
             if stat.S_ISDIR(status.st_mode) and os.path.samestat(status, self._store):

@@ -23,7 +23,7 @@ from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import PROBE_OUTPUT, harmless_words, redact_error, redact_output, withheld
+from fleetwarden.domain.redaction import harmless_words, redact_error, redact_output, withheld
 from fleetwarden.domain.wall_time import from_wall
 
 __all__ = [
@@ -277,9 +277,16 @@ class Container(Record):
         """Whether it runs, and is unhealthy only by probes before that time."""
         return (self.state, self.health) == ("running", "unhealthy") and 0 < (self.probed or (0, 0))[1] < at
 
-    def status(
-        self, cause: ExitCause, *, job: bool, secrets: Callable[[], Mapping[str, str] | None] = dict
-    ) -> tuple[InstanceStatus, str]:
+    def failed_probe_line(self, secrets: Callable[[], Mapping[str, str] | None]) -> str:
+        """The last line of its health check's output, redacted, if it runs and is unhealthy. Otherwise ""."""
+        lines = self.probe_output.strip().splitlines() if (self.state, self.health) == ("running", "unhealthy") else []
+        if not lines:
+            return ""
+        known = secrets()
+        last_line = WITHHELD if known is None else next(redact_output(lines, {**self.env, **known}), "")
+        return harmless_words([last_line], (self.name,))[0][:PROBE_OUTPUT_MAX]
+
+    def status(self, cause: ExitCause, *, job: bool) -> tuple[InstanceStatus, str]:
         """The replica status with its explanation.  UNKNOWN marks containers that must be left alone.
 
         Health counts only while running: the engine reports stopped and paused containers as unhealthy.
@@ -288,11 +295,7 @@ class Container(Record):
             if self.health == "unhealthy" and cause is ExitCause.STOPPED:
                 return InstanceStatus.UNKNOWN, "stopping"
             if self.health == "unhealthy":
-                lines = self.probe_output.strip().splitlines()
-                known = secrets() if lines else {}
-                last_line = WITHHELD if known is None else next(redact_output(lines, {**self.env, **known}), "")
-                [last_line] = harmless_words([last_line], (self.name,))
-                return InstanceStatus.DOWN, f"{PROBE_OUTPUT}{last_line[:PROBE_OUTPUT_MAX]}".removesuffix(": ")
+                return InstanceStatus.DOWN, "health check failed"
             detail = self.probe_output[:PROBE_OUTPUT_MAX] if self.probed_by_plane else ""
             return _UNDECIDED.get(self.health, InstanceStatus.UP), detail
         if self.state == "restarting":

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.labels import AWAITED_BY, REPLACES, replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
-from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, EndpointState, Vanished
+from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, Companion, EndpointState, Vanished
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import (
@@ -20,8 +20,7 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.image_versions import best_label, version_variable
-from fleetwarden.domain.images import version_label
+from fleetwarden.domain.image_versions import own_labels
 from fleetwarden.domain.records import Record
 
 __all__ = ["Replica", "observe_containers", "observe_vanished", "record_stable"]
@@ -33,6 +32,7 @@ class Replica(Record):
     cause: ExitCause
     status: InstanceStatus
     detail: str
+    output: str = ""  # see `ObservedInstance`
     on_request_only: str = ""  # why the plane does not restart it by itself
     cannot_start: str = ""  # why a start would fail, with the remedy
     restart_due: str = ""  # see `ObservedInstance`
@@ -46,11 +46,17 @@ class Replica(Record):
     lacks_data: bool = False
     crashed_after_s: float | None = None  # see `ObservedInstance`
     crashes: int | None = None  # see `ObservedInstance`
+    companion: Companion | None = None
     recycles: bool = False  # it has repeatedly exited with 0 after serving
 
     @property
     def never_ready(self) -> bool:
         return self.starting_since is not None
+
+    @property
+    def is_paused_for_copy(self) -> bool:
+        """Whether it is a database that the release of its application has stopped, and will start again."""
+        return self.companion is not None and self.companion.paused and not self.container.alive
 
     @property
     def proves_revision(self) -> bool:
@@ -119,7 +125,7 @@ def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revis
 
 
 def _version_label(container: Container) -> str:
-    return best_label(version_label(container.labels), version_variable(container.env, container.version))
+    return own_labels(container.labels, container.env, container.version).best()
 
 
 def _instance(replica: Replica) -> ObservedInstance:
@@ -127,6 +133,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         id=replica.name,
         status=replica.status,
         detail=replica.detail,
+        output=replica.output,
         version=replica.container.version,
         definition=replica.container.revision.definition,
         started_at=replica.container.started_at or None,
@@ -148,6 +155,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         recovering=(replica.starting_since or 0) > replica.container.started_at,
         reports_recovery=replica.reports_recovery,
         start_period_s=replica.container.start_period_s,
+        resumed=replica.companion is not None and replica.companion.resumed_run == replica.container.started_at,
         unchecked=not replica.container.health,
         left_exited=replica.container.state == "exited" and bool(replica.on_request_only) and not replica.job,
     )
@@ -160,13 +168,17 @@ def _awaits_start(replica: Replica) -> bool:
 
 def observe_vanished(service: Service, container: Vanished, at: Micros) -> ObservedService:
     """Nothing is left to restart, so only a person can help."""
-    failed = container.exit_code != 0 or container.by_shutdown
+    failed = container.exit_code != 0 or container.by_shutdown or bool(container.container)
     how = "ended unobserved" if container.exit_code is None else f"exited with code {container.exit_code}"
     how = "ended in a shutdown of the engine" if container.by_shutdown else how
+    fate = "was removed, since it was run with --rm; run it again"
+    if container.container:
+        remedy = "recreate it, and restore that copy if its volume is gone"
+        fate = f"was removed. Its data was copied before that: {remedy} (fleetwarden snapshots list {service.name})"
     replica = ObservedInstance(
         id=container.name,
         status=InstanceStatus.DOWN if failed else InstanceStatus.UNKNOWN,
-        detail=f"{how} and was removed, since it was run with --rm; run it again",
+        detail=f"{how} and {fate}",
         version=service.version,
         incurable=failed,
         inactive=None if failed else Inactive.PRESUMED_JOB,

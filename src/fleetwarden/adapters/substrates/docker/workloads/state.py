@@ -28,6 +28,7 @@ from fleetwarden.domain.images import digest_in, same_tag
 __all__ = [
     "REVISIONS_MAX",
     "STEADY",
+    "Companion",
     "CopyFacts",
     "EndpointState",
     "Image",
@@ -52,6 +53,17 @@ class PortWait(NamedTuple):
 
     ports: tuple[int, ...]  # on one of these, or on any if there are none
     limit_s: float
+
+
+class Companion(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The part of a database server in the latest release of the application that uses it."""
+
+    release: str  # the id of that application, or the key of the action
+    doubt: str = ""  # what suggests that it has another user
+    ports: tuple[int, ...] = ()
+    paused: bool = False  # from before its stop until it takes connections again
+    addresses: Mapping[str, str] = {}  # before that stop, by network
+    resumed_run: Micros = -1  # the start time of the run that the plane has begun after that stop
 
 
 class History(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -80,6 +92,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     held_deploy: tuple[str, Micros, str, str] = ("", -1, "", "")  # its key, the run, a bind source, and the reason
     listened: bool = False  # a probe has seen it listen on a port, so it may have served
     port_wait: PortWait | None = None
+    companion: Companion | None = None
     committed: bool = False  # it has taken the place of an old container, even if that could not be removed
     replaced_image: str = ""  # the id of the one that its rollback has left
 
@@ -105,12 +118,13 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Vanished(msgspec.Struct, frozen=True):
-    """A container that ended unasked, and that the engine removes because of `--rm`."""
+    """A container that ended unasked, and that the engine removes because of `--rm`, or may remove in a prune."""
 
     name: str
     at: Micros
     exit_code: int | None = None  # unknown if no event showed its end, as in a reboot
     by_shutdown: bool = False  # the engine stopped it, so a clean exit is not the end of a job
+    container: str = ""  # its id, if its data was copied after that end
 
 
 class KnownFolder(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -142,6 +156,7 @@ class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     image: str = ""  # the short id of the image that wrote the data, if a restore has set that aside
     places: Mapping[str, str] = {}  # see `Places`
     locked: tuple[str, ...] = ()  # the ids of the containers that its restore has locked
+    crash: Vanished | None = None  # the one after which it was taken, until the service runs again
 
 
 class Image(NamedTuple):
@@ -300,6 +315,14 @@ class EndpointState:
     def has_copies(self, selector: str) -> bool:
         """Whether the plane has ever taken a snapshot of this workload."""
         return selector in self._content.copies
+
+    def complete_copies(self, selector: str) -> list[str]:
+        return [name for name, facts in list(self._content.copies.get(selector, {}).items()) if facts.complete]
+
+    def crash_copies(self, selector: str) -> dict[str, Vanished]:
+        """The workload's crashes by the id of the copy that was taken after each, the oldest first."""
+        known = list(self._content.copies.get(selector, {}).items())
+        return {name: facts.crash for name, facts in known if facts.crash is not None}
 
     def record_copy(self, selector: str, snapshot: str, **fields: Any) -> None:
         with self._lock:

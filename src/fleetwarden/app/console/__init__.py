@@ -1,0 +1,1 @@
+"""Views that only the console shows, and that combine records of several kinds."""

@@ -1,0 +1,245 @@
+"""Read the records that the notifier decides on, and that its messages are made of."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from datetime import UTC, tzinfo
+from functools import cached_property
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from fleetwarden.controllers.state.application_reports import members_of
+from fleetwarden.controllers.state.names import incident_names, version_names
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.failures import Failing
+from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
+from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
+from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
+from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.messages.model import FailedRelease, IncidentFacts
+from fleetwarden.domain.notices import Notice
+from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.reasons import Reason
+from fleetwarden.domain.reconciliation.overrides import ForeignState
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.history import History, Release
+from fleetwarden.domain.releases.names import Names, names_among, names_of, short
+from fleetwarden.domain.releases.risks import approval_obstacle
+from fleetwarden.domain.releases.versions import SNAPSHOT, STILL_DECLARED_BY
+from fleetwarden.domain.rollouts.report import FILE_NOTES, warnings_of
+from fleetwarden.domain.updates.changes import Result, VersionChange, available_change, recent_deploys, version_change
+from fleetwarden.domain.updates.model import VERSION_LABEL, Update, with_known_images
+from fleetwarden.domain.watches.watch import DeployWatch
+from fleetwarden.ports.pages import Page
+from fleetwarden.ports.stores import Tx
+
+__all__ = ["StoredRecords", "Surroundings"]
+
+SERVICES_MAX = 10  # of an incident, whose releases are read
+LEAD: Micros = 60 * SECOND  # a release may fail this long before its incident opens
+
+
+class Surroundings(NamedTuple):
+    """What a message needs beyond the store: a subject's service, its last observation, and about the reader."""
+
+    service_of: Callable[[str], Service | None]
+    seen: Callable[[str], ObservedService | None] = lambda _: None
+    zone: tzinfo = UTC
+    is_quiet: Callable[[Target], bool] = lambda target: bool(target.quiet)
+
+
+class StoredRecords:
+    """Implements `domain.messages.model.Records` for one transaction."""
+
+    def __init__(self, tx: Tx, surroundings: Surroundings) -> None:
+        self._tx = tx
+        self._surroundings = surroundings
+        self._names: dict[str, Names] = {}
+
+    @cached_property
+    def faults(self) -> Mapping[str, Fault]:
+        return self._tx.faults.all()
+
+    @cached_property
+    def updates(self) -> Mapping[str, Update]:
+        return self._tx.updates.all()
+
+    def service(self, name: str) -> Service | None:
+        return self._surroundings.service_of(name)
+
+    def has_alert(self, target: str, key: str) -> bool:
+        return target in self._tx.deliveries.unresolved(key)
+
+    def incident(self, seq: int) -> Incident:
+        return self._tx.incidents.get(seq)
+
+    def incident_of(self, service: str) -> Incident | None:
+        seq = self._tx.faults.assigned([service]).get(service)
+        return self.incident(seq) if seq else None
+
+    def is_covered(self, service: str) -> bool:
+        return bool(self._tx.incidents.covering([service]))
+
+    def has_failed_release(self, incident: Incident) -> bool:
+        return self._failed_release(incident) is not None
+
+    def action(self, seq: int) -> OutboxRecord:
+        return self._tx.outbox.get(seq)
+
+    def members_of(self, release: Release) -> Collection[str]:
+        return members_of(self._tx, release)
+
+    def approval(self, seq: int) -> ActionApproval:
+        return self._tx.approvals.get(seq)
+
+    def approval_before(self, approval: ActionApproval) -> ActionApproval | None:
+        earlier = self._tx.approvals.list(Page(target=approval.request.target, before=approval.seq, limit=1))
+        return next(iter(earlier), None)
+
+    def watch(self, seq: int) -> DeployWatch:
+        return self._tx.watches.get(seq)
+
+    def held_drift(self) -> Collection[int]:
+        return {each.seq for each in self._tx.foreign.standing() if each.status is ForeignState.HELD}
+
+    def names(self, service: str) -> Names:
+        """Return the short names of a service's versions."""
+        if service not in self._names:
+            self._names[service] = version_names(self._tx, [service]).get(service, {})
+        return self._names[service]
+
+    def names_of(self, incident: Incident) -> Names:
+        """Return the short names of the versions in an incident."""
+        return incident_names(self._tx, [incident])[incident.seq]
+
+    def names_in(self, notice: Notice) -> Names:
+        """Return the short names of the versions of a notice's services."""
+        others = notice.facts.get("services")
+        services = {notice.subject, *map(str, others if isinstance(others, list) else ())} - {""}
+        return names_among(notice.subject, services, {name: self.names(name) for name in services})
+
+    def requested(self, request: ActionRequest) -> tuple[Names, str]:
+        """Return the names of the target's versions, and the link to the notes if the request is an update.
+
+        The request's own label counts, since the update's state is stored only after the request.
+        """
+        known, label = self.updates.get(request.target), request.evidence.facts.get(VERSION_LABEL)
+        if known is None or label is None:
+            return self.names(request.target), ""
+        version = str(request.params["version"])
+        update = with_known_images(replace(known, available=version, available_label=str(label)), known)
+        names = names_of(self._tx.releases.of(request.target), update.labels, [version])
+        return names, available_change(update, names).notes
+
+    def state_of(self, service: str) -> tuple[str, Fault | None, ObservedService | None]:
+        """Return a subject with its fault and its last observation, which show whether it serves."""
+        return service, self.faults.get(service), self._surroundings.seen(service)
+
+    def release_of(self, action: OutboxRecord) -> Release | None:
+        releases = self._tx.releases.of(action.request.target).releases
+        return next((each for each in releases if each.action_seq == action.seq), None)
+
+    def change(self, service: str, release: Release) -> VersionChange:
+        return version_change(self._tx.releases.of(service), release, self.updates.get(service))
+
+    def offer(self, update: Update) -> VersionChange:
+        names = version_names(self._tx, [update.service], present=True)
+        return available_change(update, names.get(update.service, {}))
+
+    def is_undone(self, service: str, release: int) -> bool:
+        history = self._tx.releases.of(service)
+        results = {each.number: result for _, each, result in recent_deploys([history], len(history.releases))}
+        return results.get(release) in (Result.ROLLED_BACK, Result.UNDONE, Result.UNDONE_IN_PART)
+
+    def obstacle_of(self, approval: ActionApproval) -> str:
+        """Return why an approval is required, unless the rule's tier is the only cause."""
+        return approval_obstacle(approval, self._tx.decisions.get(approval.decision_seq))
+
+    def snapshot_of(self, request: ActionRequest) -> Release | None:
+        """Return the release whose snapshot this request restores, if it restores one."""
+        application = application_of(request)
+        restores = SNAPSHOT in request.params or (application is not None and application.stops_for_s)
+        if request.kind != Kind.ROLLBACK or not restores or request.is_manual:  # a person may name any snapshot
+            return None
+        history = self._tx.releases.of(request.target)
+        copied = None if history.latest is None else history.copied_before(history.latest)
+        return copied if copied is not None and copied.stopped_at else None
+
+    def facts_of(self, incident: Incident) -> IncidentFacts:
+        """Return an incident with the records behind it."""
+        step = incident.steps[0] if incident.steps else None
+        approval = None
+        if step is not None and step.action is Remedy.APPROVE and step.ref:
+            approval = self._tx.approvals.get(parse_id("A", step.ref))
+        return IncidentFacts(
+            incident=incident,
+            faults={each.name: self.faults[each.name] for each in incident.services if each.name in self.faults},
+            not_serving=tuple(each.name for each in incident.services if self._is_in_doubt(each.name)),
+            failed=self._failed_release(incident),
+            approval=approval,
+            snapshot=None if approval is None else self.snapshot_of(approval.request),
+        )
+
+    def _is_in_doubt(self, service: str) -> bool:
+        """Whether no observation shows that a declared service is up. A failed observation leaves none."""
+        _, fault, seen = self.state_of(service)
+        if seen is None or (fault is not None and fault.state is FaultState.UNOBSERVED):
+            return self.service(service) is not None
+        return seen.status is ServiceStatus.UNKNOWN or (seen.total > 0 and not seen.ready)
+
+    def _failed_release(self, incident: Incident) -> FailedRelease | None:
+        """Return the release behind an incident. Of several, prefer one that has failed by itself.
+
+        A release that has been undone does not explain an incident of which its service is not the root cause.
+        """
+        histories = self._tx.releases.these([each.name for each in incident.services[:SERVICES_MAX]])
+        candidates = [
+            (history, release)
+            for history in histories.values()
+            for release in history.releases
+            if release.failure is not None and not release.is_rollback
+            if release.runs or release.application or incident.subject == history.service
+            if incident.resolved_at is None or release.failure.at <= incident.resolved_at
+            if release.failure.at >= incident.opened_at - LEAD or (incident.release or 0) == release.action_seq
+        ]
+        if not candidates:
+            return None
+        history, release = min(candidates, key=lambda each: (each[1].halted, each[0].service != incident.subject))
+        names, current = self.names(history.service), history.current or release
+        first_run = min(each.number for each in history.releases if each.revision.matches(current.revision))
+        return FailedRelease(
+            service=history.service,
+            release=release,
+            version=short(release.name, names) or "a release",
+            running=short(current.name, names) or "another revision",
+            runs_earlier=current.is_rollback or first_run < release.number,
+            notes=tuple(self._notes(history, release)),
+            running_has_failed=current.is_rollback and current.failure is not None,
+            running_has_served=current.is_rollback and current.ready_at is not None,
+            declared_by=self._declared_by(current),
+        )
+
+    def _declared_by(self, current: Release) -> str:
+        """Return the tool that still declares the revision which this release has rolled back, or ""."""
+        outcome = self.action(current.action_seq).outcome if current.is_rollback and current.action_seq else None
+        return "" if outcome is None else str(outcome.evidence.get(STILL_DECLARED_BY, ""))
+
+    def _notes(self, history: History, failed: Release) -> Iterator[Reason]:
+        """Yield what the rollouts of a failed release and of its rollback report, for its whole application."""
+        others = [name for name in members_of(self._tx, failed)[:SERVICES_MAX] if name != history.service]
+        for member in (history, *self._tx.releases.these(others).values()):
+            of_application = (each for each in member.releases if each.application == failed.application)
+            own = failed if member is history else next(of_application, None)
+            if own is None:
+                continue
+            rollbacks = [each for each in member.releases if each.number > own.number and each.is_rollback]
+            for release in (own, *rollbacks):
+                rollout = self._tx.outbox.get(release.action_seq).rollout if release.action_seq else None
+                for note in warnings_of(rollout):
+                    if release is not own or note.code not in FILE_NOTES:  # no file should name a failed version
+                        yield (
+                            note
+                            if member is history
+                            else Failing.CAUSE_ON_SERVICE.of(service=member.service, cause=note)
+                        )

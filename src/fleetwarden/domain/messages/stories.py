@@ -1,0 +1,248 @@
+"""Decide what becomes of a notice for a quiet target.
+
+A notice only says that a record has changed. That record decides the result: a message now, a story on the agenda, or
+nothing. A notice that belongs to no story is sent as it is.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Source
+from fleetwarden.domain.concerns import Found
+from fleetwarden.domain.errors import NotFound
+from fleetwarden.domain.identifiers import parse_id
+from fleetwarden.domain.image_versions import without_build
+from fleetwarden.domain.incidents.model import Incident, IncidentKind
+from fleetwarden.domain.incidents.situation import is_repair
+from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
+from fleetwarden.domain.messages import lines
+from fleetwarden.domain.messages.agenda import OFFERED, Ending
+from fleetwarden.domain.messages.draft import Draft
+from fleetwarden.domain.messages.model import ApprovalAsked, IncidentEnded, Message
+from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notifications.grouping import CRITICAL
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.reasons import Untyped
+from fleetwarden.domain.reconciliation.overrides import ForeignField
+
+__all__ = ["begins_report_line", "stands_alone", "take"]
+
+_REPEATING = (Source.FOLLOW, Source.RECONCILER, Source.AUTOSCALER)  # they ask again when an approval has expired
+_DELAYED = (IncidentKind.DEGRADED, IncidentKind.UNOBSERVED)  # these have waited before their first notice
+_WORKED = (Told.ACTION_DONE, Told.ACTION_DONE_IN_PART, Told.ACTION_SIMULATED)
+_PART_OF_TOLD_INCIDENT = frozenset(
+    {Found.REPLICAS_MISSING, Found.RESTART_WAITS, Found.ROLLOUT_WAITS, Told.SCALING_NOT_CONVERGED, Told.WATCH_OVERDUE}
+)
+_ALONE = frozenset(
+    {
+        Told.ACTION_LEFT_REMOVED,
+        Told.ACTION_SIDE_EFFECT,
+        Told.ALERT_ON_HEALTHY_SERVICE,
+        Told.DOWNGRADED_OUTSIDE,
+        Told.FAILED_RELEASE_RETURNED,
+        Untyped.TEXT,
+    }
+)
+_NO_NEWS = frozenset(
+    {
+        Told.ACTION_BEGUN,
+        Told.ACTION_WOULD_BEGIN,
+        Told.ACTION_CANCELLED,
+        Told.ACTION_POSTPONED,
+        Told.DRIFT_AGREED,
+        Told.QUARANTINE_CLEARED,
+        Told.RELEASE_KEPT,
+        Told.RELEASED_OUTSIDE,
+        Told.ROLLOUT_COMMANDED,
+    }
+)
+
+
+def stands_alone(notice: Notice) -> bool:
+    """Whether no incident can stand in for the notice, since its service is gone or looks healthy."""
+    return notice.reason.code in _ALONE
+
+
+def begins_report_line(notice: Notice) -> bool:
+    """Whether the notice reports an action that has worked. The routes then select the message that it leads to."""
+    return notice.reason.code in _WORKED
+
+
+def take(draft: Draft, message: Message) -> bool:
+    """Act on a notice that belongs to a story, and return whether that leaves nothing more to say of the notice."""
+    try:
+        return _take(draft, message)
+    except NotFound:  # its record has been pruned
+        return False
+
+
+def _take(draft: Draft, message: Message) -> bool:  # noqa: C901 - one row for each code
+    notice = message.notice
+    if notice.kind is NoticeKind.INCIDENT and notice.fact("id"):
+        return _incident(draft, message)
+    match notice.reason.code:
+        case code if code in _NO_NEWS:
+            return True
+        case code if code in _WORKED:
+            _worked(draft, _action_of(draft, notice))
+            return notice.severity == "info"
+        case Told.ACTION_FAILED:
+            return _is_failure_left_to_incident(draft, _action_of(draft, notice))
+        case Told.ACTION_KEEPS_FAILING | Told.SCALING_KEEPS_FAILING:
+            return _gets_incidents(draft, notice.subject)
+        case Told.STORM_BEGUN | Told.STORM_ENDED | Told.STORM_CLEARED:  # each storm is an incident too
+            return draft.is_routed(replace(notice, kind=NoticeKind.INCIDENT, severity="error"))
+        case Told.APPROVAL_REQUESTED:
+            return _ask_once(draft, message)
+        case Told.APPROVAL_EXPIRES | Told.APPROVAL_EXPIRED:
+            return _approval_of(draft, notice).request.source in _REPEATING
+        case Found.UPDATE_AVAILABLE | Found.UPDATE_HELD | Found.NOT_UPDATED if notice.severity == "info":
+            return _offer(draft, notice.subject)
+        case Told.DRIFT_KEPT | Told.DRIFT_OF_AUTOSCALED_COUNT:
+            return _drift(draft, message)
+        case Told.WATCH_FAILED | Told.WATCH_OF_ROLLBACK_FAILED | Told.WATCH_FOLLOWED_UP | Told.WATCH_NOT_FOLLOWED_UP:
+            return _failed_watch(draft, notice)
+        case Told.DOWNGRADED_OUTSIDE | Told.RELEASED_OUTSIDE_UNDOING:
+            return _join_others(draft, message)
+        case Told.WATCH_NOT_JUDGED | Told.WATCH_NOT_VERIFIED:
+            watch = draft.records.watch(parse_id("V", notice.fact("watch")))
+            return not watch.findings.unchecked or draft.told_incident(notice.subject) is not None
+        case code if code in _PART_OF_TOLD_INCIDENT:
+            return draft.told_incident(notice.subject) is not None
+    return False
+
+
+def _action_of(draft: Draft, notice: Notice) -> OutboxRecord:
+    return draft.records.action(parse_id("X", notice.fact("action")))
+
+
+def _approval_of(draft: Draft, notice: Notice) -> ActionApproval:
+    return draft.records.approval(parse_id("A", notice.fact("approval")))
+
+
+def _gets_incidents(draft: Draft, service: str) -> bool:
+    return draft.wants(service, "error", NoticeKind.INCIDENT)
+
+
+def _incident(draft: Draft, message: Message) -> bool:
+    """Page at once. Let an incident that the plane is handling end first, and repeat one only for a new step."""
+    incident = draft.records.incident(parse_id("INC", message.notice.fact("id")))
+    if message.notice.closed:
+        draft.agenda = draft.agenda.with_advice(incident.id, None)
+        draft.send(replace(message, story=IncidentEnded(incident=incident, was_told=True)))
+    elif incident.resolved_at is None and _is_news(draft, incident, message.notice):
+        draft.announce(incident, message)
+    elif not draft.has_alert(incident.key):
+        draft.wait(Ending.OUTCOME, incident.subject, incident.seq)
+    return True
+
+
+def _is_news(draft: Draft, incident: Incident, notice: Notice) -> bool:
+    """Whether a notice about an open incident is worth a message now."""
+    if notice.severity == CRITICAL:
+        return True
+    if draft.has_alert(incident.key):
+        return notice.command != draft.agenda.advised.get(incident.id)
+    return incident.kind in _DELAYED
+
+
+def _worked(draft: Draft, action: OutboxRecord) -> None:
+    """Begin the story of an action that has worked. A person's own change has none, whatever executed that change."""
+    request, service = action.request, action.request.target
+    if action.state is OutboxState.SIMULATED:
+        _routine(draft, action)
+    elif request.source == Source.FOLLOW:
+        if draft.wants(service, "info", NoticeKind.UPDATE, NoticeKind.ACTION):
+            draft.wait(Ending.VERDICT, service, action.seq)
+    elif request.is_manual or draft.records.release_of(action) is not None:
+        return
+    elif request.kind == Kind.RESTART:
+        incident = draft.told_incident(service)
+        if incident is None or incident.kind is IncidentKind.UNOBSERVED or service not in (incident.announced or ()):
+            draft.wait(Ending.STABILITY, service, action.seq)
+    elif request.source != Source.RECONCILER:
+        _routine(draft, action)
+
+
+def _routine(draft: Draft, action: OutboxRecord) -> None:
+    if draft.wants(action.request.target, "info", NoticeKind.ACTION):
+        draft.agenda = draft.agenda.with_line(lines.routine(action, draft.now))
+
+
+def _is_failure_left_to_incident(draft: Draft, action: OutboxRecord) -> bool:
+    """Whether an incident tells of a failed action, or will if the failure lasts."""
+    request = action.request
+    if not _gets_incidents(draft, request.target):
+        return False
+    if is_repair(request) and not request.is_remedy:  # it is tried again
+        return True
+    release = draft.records.release_of(action)
+    if release is None:
+        is_retried = request.kind == Kind.SCALE and not request.is_manual
+        return is_retried and draft.told_incident(request.target) is not None
+    return release.failure is not None or any(map(draft.records.is_covered, draft.records.members_of(release)))
+
+
+def _ask_once(draft: Draft, message: Message) -> bool:
+    """Ask for an approval, unless the plane only asks again for one that has expired."""
+    approval = _approval_of(draft, message.notice)
+    earlier = draft.records.approval_before(approval) if approval.request.source in _REPEATING else None
+    if earlier is None or earlier.status is not ApprovalState.EXPIRED or earlier.digest != approval.digest:
+        draft.send(replace(message, story=ApprovalAsked(approval=approval)))
+    return True
+
+
+def _offer(draft: Draft, service: str) -> bool:
+    """Add an available or held version to the report, unless a report has offered that version."""
+    update = draft.records.updates.get(service)
+    if update is None:
+        return True
+    if update.state not in OFFERED:
+        if update.passed_over and not update.available:
+            draft.agenda = draft.agenda.with_line(lines.passed_over(update, draft.now))
+        return True
+    change = draft.records.offer(update)
+    offer = f"{change.before} {without_build(update.version_label or change.after)}"  # the same for a rebuild
+    if draft.agenda.offered.get(service) != offer:
+        draft.agenda = draft.agenda.with_line(lines.offered(update, change, draft.now)).with_offer(service, offer)
+    return True
+
+
+def _drift(draft: Draft, message: Message) -> bool:
+    """Give a stop by hand an hour to end, unless a file declares that the service runs. Tell other drift that lasts."""
+    notice, service = message.notice, draft.records.service(message.notice.subject)
+    if notice.fact("field") == ForeignField.STATE and (service is None or service.count_as_found):
+        draft.wait(Ending.START, notice.subject, parse_id("C", notice.fact("change")))
+    else:
+        draft.send(replace(message, notice=replace(notice, awaits=notice.fact("change"))))
+    return True
+
+
+def _join_others(draft: Draft, message: Message) -> bool:
+    """One command may take back the updates of several services. What is found together is told together."""
+    notice = message.notice
+    for place, earlier in enumerate(draft.messages):
+        reason = earlier.notice.reason
+        is_joined = reason.code == Told.SEVERAL_UNDONE_OUTSIDE
+        if earlier.notice.severity == notice.severity and (is_joined or reason.code == notice.reason.code):
+            services, each = reason.args.get("services"), reason.args.get("each")
+            if not (isinstance(services, tuple) and isinstance(each, tuple)):
+                services, each = (earlier.notice.subject,), (reason,)
+            joined = Told.SEVERAL_UNDONE_OUTSIDE.of(services=(*services, notice.subject), each=(*each, notice.reason))
+            draft.messages[place] = replace(earlier, notice=replace(earlier.notice, subject="", ref="", reason=joined))
+            return True
+    return False
+
+
+def _failed_watch(draft: Draft, notice: Notice) -> bool:
+    """Leave a failed watch to its incident. One that was told before a fix began is told again if the fix fails."""
+    watch = draft.records.watch(parse_id("V", notice.fact("watch")))
+    if watch.kind == Kind.SCALE or not _gets_incidents(draft, watch.service):
+        return False
+    incident = draft.told_incident(watch.service)
+    is_verdict = notice.reason.code in (Told.WATCH_FAILED, Told.WATCH_OF_ROLLBACK_FAILED)
+    is_of_release = watch.kind in (Kind.DEPLOY, Kind.ROLLBACK)
+    if incident is not None and is_verdict and is_of_release and (incident.notified_at or 0) < watch.started:
+        draft.wait(Ending.NEW_STEP, watch.service, incident.seq)
+    return True

@@ -1,0 +1,1 @@
+"""Releases: their history, their revisions, the release of an application, and the way back."""

@@ -1,0 +1,1 @@
+"""Watches: the evidence about a release, and the verdict on it."""

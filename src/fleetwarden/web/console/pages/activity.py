@@ -1,0 +1,129 @@
+"""Activity: the timeline of the fleet or of one service, and the page of each record."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import date, datetime, time, timedelta
+from typing import Any
+
+from fleetwarden.app.console.stories import PREFIXES, Story
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.errors import Misconfigured, NotFound
+from fleetwarden.domain.identifiers import Micros, instant
+from fleetwarden.ports.stores import Page
+from fleetwarden.web.console import cards, formatting, progress, records
+from fleetwarden.web.console.components import Choice
+from fleetwarden.web.console.pages.heading import heading
+from fleetwarden.web.console.prose import RECORD_TOPICS
+from fleetwarden.web.console.visit import Values, Visit
+
+__all__ = ["KINDS", "of_service", "record", "timeline"]
+
+KINDS = (
+    Choice("", "Everything"),
+    Choice("actions", "All actions"),
+    Choice("restarts", "Restarts"),
+    Choice("scaling", "Scaling, starts and stops"),
+    Choice("releases", "Deploys and rollbacks"),
+    Choice("approvals", "Approvals"),
+    Choice("incidents", "Incidents"),
+    Choice("freezes", "Freezes"),
+    Choice("events", "Alerts"),
+    Choice("foreign", "Changes by other tools"),
+    Choice("decisions", "Policy decisions"),
+    Choice("watches", "Watches"),
+    Choice("journal", "The whole journal"),
+)
+SUGGESTED_MAX = 300  # names in a list of suggestions
+INCIDENTS_SEARCHED = 25
+
+
+def timeline(visit: Visit) -> Values:
+    return _timeline(visit, visit.text("target")) | {"services": visit.plane.fleet.names(visit.caller)[:SUGGESTED_MAX]}
+
+
+def of_service(visit: Visit) -> Values:
+    return heading(visit) | _timeline(visit, visit.query["name"])
+
+
+def _timeline(visit: Visit, service: str) -> Values:
+    found = visit.plane.activity.page(
+        visit.caller,
+        topic=visit.text("topic"),
+        service=service,
+        person=visit.text("person"),
+        until=_end_of_day(visit),
+        cursor=visit.text("from"),
+    )
+    visit.learn_names(each.record.get("target") for each in found.events)
+    rows = [(each.at, records.row_of(each.table, each.record)) for each in found.events]
+    requests = (each.record for each in found.events if "requested_by" in each.record)
+    return {
+        "kinds": KINDS,
+        "days": formatting.by_day(rows, visit.status["at"], visit.zone),
+        "next": found.next,
+        "searched_to": found.searched_to,
+        "people": sorted({visit.caller.person, *(e["requested_by"] for e in requests if formatting.is_manual(e))}),
+        "is_filtered": any(visit.text(name) for name in ("target", "topic", "person", "until", "from")),
+    }
+
+
+def _end_of_day(visit: Visit) -> Micros | None:
+    if not (text := visit.text("until")):
+        return None
+    try:
+        return instant(datetime.combine(date.fromisoformat(text) + timedelta(days=1), time(), visit.zone))
+    except (ValueError, OverflowError) as error:
+        raise Misconfigured(f"invalid date: {text[:40]!r}; expected a form such as 2027-01-31") from error
+
+
+def record(visit: Visit) -> Values:
+    """The story of a request, or a record of another kind."""
+    plane, caller, record_id = visit.plane, visit.caller, visit.query["id"]
+    if (topic := RECORD_TOPICS.get(record_id[0])) is None:
+        raise NotFound(f"unknown record {record_id[:40]!r}")
+    item = plane.lists.show(caller, topic, record_id)
+    visit.learn_names([item.get("target")])
+    of_request = record_id if record_id.startswith(PREFIXES) else item.get("action_id") if topic == "watches" else None
+    values: Values = {"record": item, "story": None, "cards": [], "captured": None, "output": None}
+    if not of_request:
+        return values | {"row": records.row_of(topic, item), "details": [("Record", item)]}
+    story = plane.stories.of(caller, of_request)
+    decision = plane.lists.show(caller, "decisions", story.decision["id"])  # with the text of its rule
+    parts = {"Decision": decision, "Approval": story.approval, "Action": story.action, "Watch": story.watch}
+    values |= {
+        "story": progress.summary(visit, story),
+        "chapters": list(progress.chapters(story)),
+        "details": [(name, part) for name, part in parts.items() if part],
+    }
+    return values | _open_parts(visit, story) | _outputs(visit, story)
+
+
+def _open_parts(visit: Visit, story: Story) -> Values:
+    if story.approval is not None and (pending := visit.pending.get(story.approval["short_id"])):
+        return {"cards": [cards.approval_card(pending)]}
+    if story.action is not None and story.action["state"] == "recovery_pending":
+        return {"cards": [cards.unknown_card(visit, story.action)]}
+    return {}
+
+
+def _outputs(visit: Visit, story: Story) -> Values:
+    if (action := story.action) is None or not (action["started_at"] and action["finished_at"]):
+        return {}
+    has_failed = action["state"] != "succeeded" or (story.watch is not None and story.watch["status"] != "success")
+    return {
+        "captured": visit.plane.lists.show(visit.caller, "executions", action["id"])["captured"],
+        "output": _output_after(visit, action) if action["kind"] == Kind.DEPLOY and has_failed else None,
+    }
+
+
+def _output_after(visit: Visit, deploy: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """The last output of the version that a failed deploy started, from its incident."""
+    views, version = visit.plane.components.incidents.views, deploy["params"].get("version", "")
+    for each in views.page(visit.caller, Page(target=deploy["target"], limit=INCIDENTS_SEARCHED))["items"]:
+        if (each["resolved_at"] or deploy["at"]) >= deploy["at"]:
+            item = views.show(visit.caller, each["id"])
+            output, tried = item["output"], {entry["ref"] for entry in item["tried"]}
+            if output and deploy["id"] in tried and output["version"] in ("", version):
+                return {**output, "incident": item["id"]}
+    return None

@@ -1,0 +1,30 @@
+"""The manual's entries on why something waits, since a plane may have no other copy of the manual within reach."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from markdown_it import MarkdownIt
+from markupsafe import Markup
+
+from fleetwarden.domain.errors import NotFound
+from fleetwarden.presentation.help_entries import entries
+from fleetwarden.web.console.visit import Values, Visit
+
+__all__ = ["contents", "entry"]
+
+_LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)[^)]*\)")
+
+
+def contents(_: Visit) -> Values:
+    return {"title": "Help", "body": "", "entries": list(entries().values())}
+
+
+def entry(visit: Visit) -> Values:
+    """A link to another page of the manual becomes that page's path, since the console does not serve it."""
+    if (found := entries().get(visit.query["entry"])) is None:
+        raise NotFound(f"unknown help entry {visit.query['entry'][:40]!r}")
+    text = _LINK.sub(lambda link: f"{link[1]} (`{posixpath.normpath(f'docs/how-to/{link[2]}')}`)", found.body)
+    body = Markup(MarkdownIt(options_update={"html": False}).render(text))  # noqa: S704 - our own text, HTML escaped
+    return {"title": found.title, "body": body, "entries": []}

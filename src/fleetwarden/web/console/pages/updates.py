@@ -1,0 +1,255 @@
+"""The Updates page: releases in progress, available updates, and the past by day, one line for each application."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from fleetwarden.app.auth.identity import Role
+from fleetwarden.app.console.releases import FleetRelease
+from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.next_steps import Verb
+from fleetwarden.domain.releases.names import short
+from fleetwarden.domain.sentences import listed
+from fleetwarden.domain.updates.changes import Result, available_change
+from fleetwarden.domain.updates.holds import HoldCause
+from fleetwarden.domain.updates.model import Update, UpdateState
+from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, counted
+from fleetwarden.web.console import cards, formatting
+from fleetwarden.web.console.components import Badge, Button, Card, preview_button
+from fleetwarden.web.console.steps import rollout_button
+from fleetwarden.web.console.visit import Values, Visit
+
+__all__ = ["board", "cards_of_service", "pause_button", "progress_card"]
+
+Item = Mapping[str, Any]
+SHOWN = 20  # of each list, until the person asks for more
+SHOWN_MAX = 500
+_UNDONE = (Result.UNDONE, Result.ROLLED_BACK)
+
+
+class Past(NamedTuple):
+    name: str
+    change: str
+    badge: Badge
+    detail: str
+    page: str
+
+
+def board(visit: Visit) -> Values:
+    plane, caller = visit.plane, visit.caller
+    states, shown = plane.components.updates.operations.states(caller), min(visit.number("shown") or SHOWN, SHOWN_MAX)
+    running = _by_application(plane.releases.in_progress(caller))
+    past = plane.releases.past(caller, cursor=visit.text("from"))
+    busy = {each.service for members in running for each in members}
+    known = [each.last_known or each for each in states.updates if each.service not in busy]
+    held = [each for each in known if _hold_of(each) or each.service in states.paused]
+    others = [each for each in known if not _hold_of(each) and each.service not in states.paused]
+    lists = {
+        "available": _together([each for each in others if each.available]),
+        "held": [[each] for each in held],
+        "current": [[each] for each in others if not each.available and each.state is not UpdateState.ERROR],
+    }
+    first = [members[0].service for each in lists.values() for members in each[:shown]]
+    items = plane.components.updates.operations.of(caller, first)
+    visit.learn_names({members[0].service for members in lists["available"][:shown] if members[0].approval} | busy)
+    reasons = Counter(_hold_of(each) or "paused" for each in held)
+    rows = [(members[0].at, _past(visit, members)) for members in _by_application(past.items)]
+    return {
+        "follows": bool(states.updates),
+        "checked_at": states.checked_at,
+        "checking": states.checking,
+        "may_check": bool(states.updates) and caller.may_somewhere(Role.OPERATOR),
+        "problems": list(_problems(states.updates))[:shown],
+        "running": [progress_card(visit, members) for members in running],
+        **{
+            name: [_card(visit, items[each[0].service], each) for each in found[:shown] if each[0].service in items]
+            for name, found in lists.items()
+        },
+        "totals": {name: len(found) for name, found in lists.items()},
+        "held_summary": " · ".join(f"{count} {why}" for why, count in reasons.items()),
+        "more": min(shown + 100, SHOWN_MAX) if shown < SHOWN_MAX else 0,
+        "days": formatting.by_day(rows, visit.status["at"], visit.zone),
+        "next": past.next,
+    }
+
+
+def _hold_of(update: Update) -> str:
+    """Why an update needs no attention: `failed`, or a person's choice. It is "" for any other."""
+    return "failed" if update.state is UpdateState.FAILED else (update.choice or "").replace("_", " ")
+
+
+def _together(updates: Sequence[Update]) -> list[list[Update]]:
+    """Group the services that move together. The one whose approval is pending comes first."""
+    groups = defaultdict[frozenset[str], list[Update]](list)
+    for update in updates:
+        groups[frozenset({update.service, *update.moves_with})].append(update)
+    found = [sorted(members, key=lambda each: not each.approval) for members in groups.values()]
+    return sorted(found, key=lambda members: not members[0].approval)
+
+
+def _by_application(releases: Iterable[FleetRelease]) -> list[list[FleetRelease]]:
+    groups = defaultdict[str, list[FleetRelease]](list)
+    for release in releases:
+        groups[release.key].append(release)
+    return list(groups.values())
+
+
+def _name_of(visit: Visit, services: Sequence[str]) -> tuple[str, str]:
+    """The name of a service or of an application, and the application's members."""
+    declared = visit.plane.fleet.declaration(services[0])
+    if len(services) == 1:
+        return services[0], ""
+    if declared is None or not declared.application:
+        return listed(sorted(services)), ""
+    return declared.application, listed(sorted(name.removeprefix(f"{declared.application}-") for name in services))
+
+
+def _problems(updates: Sequence[Update]) -> Iterator[Card]:
+    """One card for each cause, however many services it affects."""
+    services = defaultdict[str, list[str]](list)
+    for update in updates:
+        if update.state is UpdateState.ERROR and not update.available:
+            services[update.reason].append(update.service)
+    for reason, names in services.items():
+        yield Card(
+            id=f"problem-{names[0]}",
+            tone="warn",
+            title=f"{names[0] if len(names) == 1 else counted(len(names), 'service')} cannot be checked for updates",
+            lines=[reason],
+            folded=["Which services", *names[:SHOWN_MAX]] if names[1:] else (),
+            help_for=[reason],
+        )
+
+
+def progress_card(visit: Visit, members: Sequence[FleetRelease], *, every_command: bool = False) -> Card:
+    """An application's release, at the step of the member that is furthest behind."""
+    release = max(members, key=lambda each: sum(step.state != "succeeded" for step in each.steps))
+    name, others = _name_of(visit, [each.service for each in members])
+    lines, buttons, rollout = [], [], None
+    if visit.plane.fleet.declares(release.service):
+        rollout = visit.plane.components.rollout_progress.of(visit.caller, release.service, fresh=False)
+        is_ready = all(each["ready"] == each["replicas"] for each in rollout["revisions"])
+        lines = [
+            formatting.rollout_in_words(rollout) if is_ready or rollout["state"] != "watching" else "not ready yet"
+        ]
+        commands = rollout["commands"] if visit.may_operate(release.service) else ()
+        shown = commands if every_command or rollout["state"] == "paused" else [e for e in commands if e == "abort"]
+        buttons = [rollout_button(command.capitalize(), release.service, command) for command in shown]
+    is_paused = rollout is not None and rollout["state"] == "paused"
+    return Card(
+        id=f"running-{release.key}",
+        tone="warn" if is_paused else "busy",
+        icon="pause" if is_paused else "",
+        title=f"{name} {release.change.text}",
+        page=f"/services/{release.service}",
+        aside="a rollback" if release.is_rollback else others,
+        steps=release.steps,
+        lines=lines,
+        help_for=[rollout and rollout["message"]],
+        buttons=buttons,
+    )
+
+
+def _past(visit: Visit, members: Sequence[FleetRelease]) -> Past:
+    release = next((each for each in members if each.problem), None) or members[0]
+    release = next((each for each in members if UPDATE_OUTCOMES[each.result][1] == "bad"), release)
+    label, tone = UPDATE_OUTCOMES[release.result]
+    badge = Badge(tone or "quiet", label.capitalize())
+    if release.result in _UNDONE:
+        badge = Badge("warn", badge.label, "undo-2")
+    elif release.result is Result.UPDATED and release.is_rollback:
+        badge = Badge("quiet", "Rolled back", "undo-2")
+    name, others = _name_of(visit, [each.service for each in members])
+    detail = " · ".join(filter(None, [release.by and f"by {release.by}", others, release.problem.partition("; ")[0]]))
+    page = f"/records/{release.record}" if release.record else f"/services/{release.service}"
+    return Past(name, release.change.text, badge, detail, page)
+
+
+def _choice(label: str, update: Item, choice: str, confirm: str = "") -> Button:
+    fields = {"target": update["service"], "image": update["available"], "choice": choice}
+    return Button(label=label, form="/page/update", fields=fields, about=update["service"], confirm=confirm)
+
+
+def pause_button(update: Item) -> Button:
+    if update["paused_by"]:
+        return replace(_choice("Resume updates", update, "resume"), icon="play")
+    return replace(_choice("Pause updates", update, "pause"), icon="pause")
+
+
+def cards_of_service(visit: Visit, update: Item | None) -> list[Card]:
+    """The card of a service's update, unless its approval, its rollout or its quarantine has one."""
+    if update is None or update["approval"] in visit.pending or update["state"] in ("updating", "failed"):
+        return []
+    has_news = update["available"] or update["paused_by"] or update["state"] == "error"
+    return [replace(_card(visit, update, ()), page="")] if has_news else []
+
+
+def _card(visit: Visit, update: Item, members: Sequence[Update]) -> Card:
+    """The card of an application's update. `members` has the stored states, which may be from before an outage."""
+    service, names = update["service"], update["version_names"]
+    name, others = _name_of(visit, [each.service for each in members] or [service])
+    may = visit.may_operate(service)
+    card = Card(id=f"update-{service}", page=f"/services/{service}", aside=others, help_for=[update["reason"]])
+    if members and members[0].available and not update["available"]:
+        change = available_change(members[0], {})
+        text = f"{members[0].running_label or change.before} → {members[0].available_label or change.after}"
+        known = f"As of the last check that worked: {_hold_of(members[0]) or 'available'}."
+        return replace(card, title=f"{name} {text}", icon="circle-question-mark", lines=[known], help_for=())
+    if not update["available"]:
+        paused = f"{update['paused_by']} paused its updates." if update["paused_by"] else ""
+        card = replace(card, title=f"{name} {short(update['running'], names)}", lines=[paused, update["reason"]])
+        tone, icon = ("quiet", "pause") if paused else ("good" if update["state"] == "current" else "warn", "")
+        return replace(card, tone=tone, icon=icon, buttons=[pause_button(update)] if may else [])
+    title = f"{name} {short(update['running'], names)} → {short(update['available'], names)}"
+    card = replace(card, title=title, notes=update["notes"] or update["source_label"])
+    skip = [_choice("Skip", update, "skip")] if may else []
+    if (approval := visit.pending.get(update["approval"])) is not None:
+        asked = cards.approval_card(approval, update)
+        review = Button(label="Review the request", page=asked.page, icon="hand")
+        return replace(
+            asked,
+            id=card.id,
+            title=title,
+            aside=others,
+            at=None,
+            facts=[fact for fact in asked.facts if fact[0] != "Change"],
+            more=[review, *skip, *([pause_button(update)] if may else [])],
+        )
+    return _offer(visit, card, update, skip)
+
+
+def _offer(visit: Visit, card: Card, update: Item, skip: Sequence[Button]) -> Card:
+    """Add the reason why an available update has not begun, and the ways to begin it."""
+    service, state, causes = update["service"], update["state"], {each["cause"] for each in update["holds"]}
+    until = f"; {'next try' if state == 'error' else 'until'} {update['until']}" if update["until"] else ""
+    card = replace(card, tone="info", icon="circle-arrow-up", lines=[update["reason"] + until])
+    buttons: list[Button] = []
+    if state == "failed":
+        running = short(update["running"], update["version_names"])
+        advice = f"A later image is tried when it appears. To stay on {running}, pin its tag, or pause the updates."
+        card = replace(card, tone="bad", icon="", lines=[*card.lines, advice])
+        found = visit.plane.components.incidents.views.page(visit.caller, Page(target=service, limit=1))["items"]
+        buttons += [Button(label="See the incident", page=f"/incidents/{each['id']}") for each in found]
+    elif update["choice"]:
+        card = replace(card, tone="quiet", icon="pause")
+    if not visit.may_operate(service) or state == "updating":
+        return replace(card, buttons=buttons)
+    if causes == {HoldCause.SKIPPED}:
+        buttons.append(_choice("Undo skip", update, "unhold"))
+    elif update["verb"] == Verb.CHECK_UPDATES:
+        buttons.append(Button(label="Retry the update", form="/page/updates", about=service))
+    elif causes - {HoldCause.PAUSED}:
+        confirm = f"This version may then be deployed, also automatically. {SETTINGS_IN_RETRY}"
+        buttons.append(_choice("Lift holds", update, "unhold", confirm))
+    elif not update["choice"] and state != "failed":
+        buttons += skip
+    if state in ("available", "held", "waiting") and not update["approval"]:
+        params, look = {"version": update["available"], "update": "yes"}, "" if update["choice"] else "primary"
+        buttons.append(preview_button("Update", Kind.DEPLOY, service, params, look=look))
+    if update["paused_by"]:
+        return replace(card, buttons=[pause_button(update), *buttons])
+    return replace(card, buttons=buttons, more=[pause_button(update)])

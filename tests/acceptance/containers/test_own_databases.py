@@ -1,0 +1,177 @@
+"""An application's own PostgreSQL is copied and restored with it, and a shared one is never stopped."""
+
+import json
+import signal
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.cli.world import eventually
+from tests.acceptance.containers.test_applications import SELF_APPROVAL
+from tests.acceptance.containers.test_revisions import finished
+from tests.acceptance.containers.test_updates import check, manage, registry  # noqa: F401 (a fixture)
+from tests.docker_rig import IMAGE
+from tests.live.recovery.waiting import wait_for
+from tests.registries import SERVES
+
+# ruff: noqa: F811 - the fixture above
+pytestmark = [
+    pytest.mark.needs("docker"),
+    pytest.mark.needs("registry"),
+    pytest.mark.needs("postgresql"),
+]
+BIN = max(Path("/usr/lib/postgresql").glob("*/bin"), default="")
+OF_HOST = [f"{path}:{path}:ro" for path in ("/usr", "/lib", "/lib64", "/etc/passwd")]
+SERVER = f"""export PGDATA=/data/pg
+test -d $$PGDATA || {{ {BIN}/initdb -A trust -U shop --no-sync; echo 'host all all all trust' >>$$PGDATA/pg_hba.conf; }}
+exec {BIN}/postgres -h '*' -k ''"""
+SQL = f"{BIN}/psql -h $DB_HOST -U shop -d postgres -v ON_ERROR_STOP=1 -Atc"
+OLD = f"{SQL} 'create table if not exists notes(text int); select text from notes' || exit 4; {SERVES}"
+MIGRATES = f"{SQL} 'alter table notes rename text to body; delete from notes where body > 20'"
+
+
+class Shop:
+    def __init__(self, world, rig, images, folder):
+        self.world, self.rig, self.images, self.folder = world, rig, images, folder
+
+    def up(self, *, worker=False, db=(), mounts=(), **others):
+        (self.folder / "db").mkdir()
+        (self.folder / "db").chmod(0o777)
+        self.images.push("shop", "latest", "1", OLD)
+        ready = {"test": ["CMD", f"{BIN}/pg_isready", "-h", "127.0.0.1"], "interval": "1s", "retries": 60}
+        server = {"image": IMAGE, "user": "65534", "command": ["sh", "-c", SERVER], "stop_signal": "SIGINT"}
+        server |= {"volumes": [*OF_HOST, f"{self.folder}/db:/data"], "healthcheck": ready, "restart": "always"}
+        web = {"image": self.images.shop, "volumes": [*OF_HOST, *mounts], "environment": {"DB_HOST": "db"}}
+        web |= {"restart": "always"}
+        web |= {"depends_on": {"db": {"condition": "service_healthy"}}, "labels": {"fleetwarden.follow": "digest"}}
+        services = {"db": server | dict(db), "web": web, **others}
+        if worker:
+            services["worker"] = web | {"command": ["sh", "-c", SERVES.replace("$", "$$")]}
+        (self.folder / "compose.yml").write_text(json.dumps({"services": services}))
+        self.rig.docker("compose", "-p", "shop", "-f", str(self.folder / "compose.yml"), "up", "-d", "--wait")
+        eventually(lambda: self.rig.answers("shop-web-1"))
+        self.sql("insert into notes select generate_series(1, 50)")
+        manage(self.world, watch={"window_s": 8, "poll_s": 1, "grace_s": 1})
+
+    def sql(self, statement):
+        return self.rig.docker("exec", "-e", "DB_HOST=127.0.0.1", "shop-db-1", "sh", "-c", f"{SQL} '{statement}'")
+
+    def update(self, command, count=1):
+        self.images.push("shop", "latest", "2", command)
+        check(self.world)
+        return self.ended("deploy", count)
+
+    def ended(self, kind, count=1):
+        wait_for(lambda: len(finished(self.world, f"{kind}_service")) >= count, lambda: str(self.world.ask("/actions")))
+        return finished(self.world, f"{kind}_service")
+
+    def assert_serves_every_row(self):
+        eventually(lambda: self.rig.answers("shop-web-1"))
+        assert self.sql("select count(text) from notes") == "50"
+        assert self.rig.inspect(".HostConfig.RestartPolicy.Name", "shop-db-1") == ["always"]
+
+
+@pytest.fixture
+def shop(world, rig, registry, tmp_path):
+    return Shop(world, rig, registry, tmp_path)
+
+
+@pytest.mark.parametrize("worker", [pytest.param(False, marks=pytest.mark.deep), True])
+def test_a_failed_migration_of_its_own_database_is_undone_unasked(world, shop, worker):
+    shop.up(worker=worker)
+    assert shop.update(f"{MIGRATES}; exit 3", 1 + worker) == ["failed"] * (1 + worker)
+    shop.assert_serves_every_row()
+    assert world.ask("/approvals")["items"] == []
+    assert "is not restored" not in str(world.ask("/actions"))
+    assert [each for each in world.ask("/executions")["items"] if each["target"] == "shop-db"] == []
+
+
+@pytest.mark.deep
+def test_a_rollback_after_the_watch_brings_the_database_back(world, rig, shop):
+    shop.up(worker=True)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    assert shop.update(f"{MIGRATES}; {SERVES}", 2) == ["succeeded"] * 2
+    wait_for(lambda: len(world.ask("/watches?state=success")["items"]) == 2, lambda: world.run("status").out)
+    assert (shop.sql("select count(body) from notes"), world.ask("/incidents")["items"]) == ("20", [])
+    world.run("rollback", "shop-web", "--with-data", "--reason", "it is wrong")
+    for approval in world.ask("/approvals")["items"]:
+        assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert shop.ended("rollback", 2) == ["succeeded"] * 2
+    shop.assert_serves_every_row()
+
+
+NEIGHBOUR = {"image": IMAGE, "volumes": OF_HOST, "depends_on": {}}
+CONNECTS = f"until {BIN}/psql -h $$(echo d)b -U shop -d postgres -c 'select pg_sleep(999)'; do sleep 0.3; done"
+SHARED = {
+    "a connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTS]}}, "is connected to it"),
+    "a setting": ({"other": NEIGHBOUR | {"environment": {"URL": "postgres://shop@db/x"}}}, "shop-other-1 uses it"),
+    "a port": ({"db": {"ports": ["5432"]}}, "publishes a port"),
+    "a second database": ({}, "several databases"),
+    "a rule": ({}, "the policy"),
+}
+
+
+@pytest.mark.parametrize(
+    "sign", ["a connection", *(pytest.param(each, marks=pytest.mark.deep) for each in list(SHARED)[1:])]
+)
+def test_a_database_with_a_sign_of_another_user_is_left_alone(world, rig, shop, sign):
+    services, words = SHARED[sign]
+    shop.up(mounts=["/files"], **services)
+    if sign == "a connection":
+        eventually(lambda: shop.sql("select count(client_addr) from pg_stat_activity") == "2")
+    if sign == "a second database":
+        shop.sql("create database other template postgres")
+    if sign == "a rule":
+        rules = [{"kind": "stop_service", "target": "shop-db", "tier": "forbidden"}]
+        world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}, "rules": rules}))
+        eventually(lambda: "forbidden" in world.run("policy", "explain", "stop_service", "shop-db").out)
+    started = rig.started("shop-db-1")
+    assert shop.update(f"{SQL} 'insert into notes values (51)'; exit 3") == ["failed"]
+    assert (rig.started("shop-db-1"), shop.sql("select max(text) from notes")) == (started, "51")
+    [deploy] = world.ask("/actions")["items"]
+    assert (words in deploy["detail"], deploy["detail"].count("db had no copy")) == (True, 1), deploy["detail"]
+
+
+@pytest.mark.deep
+def test_a_plane_that_is_killed_while_the_database_is_stopped_starts_it_again(world, rig, shop):
+    shop.up()
+    shop.images.push("shop", "latest", "2", SERVES)
+    check(world)
+    eventually(lambda: rig.inspect(".State.Status", "shop-db-1") == ["exited"])
+    world.planes[-1].ends(signal.SIGKILL)
+    world.up()
+    assert shop.ended("deploy") == ["succeeded"]
+    assert (shop.sql("select count(text) from notes"), rig.version("shop-web-1")) == ("50", "2")
+
+
+def test_a_stopped_member_does_not_make_the_database_shared(world, rig, shop):
+    shop.up(worker=True)
+    rig.docker("stop", "shop-worker-1")
+    eventually(lambda: world.ask("/services/shop-worker")["observed"]["ready"] == 0)
+    assert shop.update(f"{MIGRATES}; exit 3") == ["failed"]
+    shop.assert_serves_every_row()
+
+
+@pytest.mark.deep
+def test_a_restore_that_cannot_work_is_refused_and_calls_no_member_back(world, rig, shop):
+    shop.up(worker=True)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    assert shop.update(SERVES, 2) == ["succeeded"] * 2
+    wait_for(lambda: len(world.ask("/watches?state=success")["items"]) == 2, lambda: world.run("status").out)
+
+    def roll_back(name, data):
+        ran = world.run("rollback", name, data, "--reason", "it is wrong")
+        for approval in world.ask("/approvals?state=pending")["items"]:
+            assert world.run("approvals", "grant", approval["id"]).code == 0
+        return ran.err
+
+    rig.docker("run", "--detach", "--name=other", "--network=shop_default", "--env=DB_HOST=db", IMAGE)
+    roll_back("shop-web", "--with-data")
+    assert (shop.ended("rollback"), world.ask("/watches?state=failed")["items"]) == (["failed"], [])
+    rig.docker("rm", "--force", "other")
+    rig.docker("stop", "shop-worker-1")
+    assert "shop-worker is stopped" in roll_back("shop-web", "--with-data")
+    rig.docker("start", "shop-worker-1")
+    roll_back("shop-web", "--keep-data")
+    assert "succeeded" in shop.ended("rollback", 2)
+    assert "has gone back without it" in roll_back("shop-worker", "--with-data")
