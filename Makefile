@@ -1,5 +1,5 @@
 # Two commands matter: `make up` and `make test`. Both make .venv from the hashed lock first and reuse it afterwards.
-# PYTHON names its interpreter, and replaces another one. The default is the newest of 3.11 to 3.14 (scripts/find-python).
+# PYTHON names its interpreter, and replaces another one. The default is Python 3.15 (scripts/find-python).
 PYTHON ?=
 CONFIG ?= examples/01-quickstart
 # Three workers for two cores: many tests wait for processes of their own.
@@ -76,16 +76,16 @@ bench-deps: venv-dev ## only install the peers that the benchmarks compare again
 lock: ## resolve what pyproject.toml asks for (needs uv; LOCK=--upgrade for the newest): hashes, no addresses
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile pyproject.toml --extra postgres --extra notify --extra docker \
 	  --extra kubernetes --extra redis --extra rabbitmq --extra otel --extra oidc --group build \
-	  --universal --python-version 3.11 --generate-hashes --annotation-style line $(LOCK) --custom-compile-command "make lock" \
+	  --universal --python-version 3.15 --generate-hashes --annotation-style line $(LOCK) --custom-compile-command "make lock" \
 	  --quiet --output-file requirements.lock
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile pyproject.toml --extra dev --group build --universal \
-	  --constraint requirements.lock --python-version 3.11 --generate-hashes --annotation-style line \
+	  --constraint requirements.lock --python-version 3.15 --generate-hashes --annotation-style line $(LOCK) \
 	  --custom-compile-command "make lock" --quiet --output-file requirements-dev.lock
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile --group bench --universal \
-	  --constraint requirements-dev.lock --python-version 3.11 --generate-hashes --annotation-style line \
+	  --constraint requirements-dev.lock --python-version 3.15 --generate-hashes --annotation-style line $(LOCK) \
 	  --custom-compile-command "make lock" --quiet --output-file requirements-bench.lock
 	UV_PYTHON_DOWNLOADS=never $(UV) pip compile --group site --universal \
-	  --constraint requirements-dev.lock --python-version 3.11 --generate-hashes --annotation-style line \
+	  --constraint requirements-dev.lock --python-version 3.15 --generate-hashes --annotation-style line $(LOCK) \
 	  --custom-compile-command "make lock" --quiet --output-file requirements-site.lock
 
 clean: ## remove the environment, caches and builds; the quickstart's data stays

@@ -145,8 +145,8 @@ COMPONENTS = {
         Component(
             name="bullmq",
             used_for="counting the jobs of a real BullMQ",
-            packages=("bullmq@5.81.6",),
-            elsewhere="first install Node.js 20 or newer, with npm",
+            packages=("bullmq@6.9.14",),
+            elsewhere="first install Node.js 26 or newer, with npm",
             find=lambda: next(NPM.glob("node_modules/bullmq"), None) if _on_path("node") else None,
             usable=lambda: _on_path("npm") is not None,
             npm=True,
@@ -247,8 +247,8 @@ COMPONENTS = {
         Component(
             name="oidc-provider",
             used_for="single sign-on through a second real identity provider",
-            packages=("oidc-provider@9.16.1",),
-            elsewhere="first install Node.js 20 or newer, with npm",
+            packages=("oidc-provider@9.17.0",),
+            elsewhere="first install Node.js 26 or newer, with npm",
             find=lambda: next(NPM.glob("node_modules/oidc-provider/lib/index.js"), None) if _on_path("node") else None,
             usable=lambda: _on_path("npm") is not None,
             npm=True,

@@ -37,7 +37,7 @@ def main() -> int:
     asked = parser.parse_args()
     venv: Path = asked.venv.absolute()
     with only_one(venv):
-        if asked.this_python and not runs_this_python(venv):
+        if is_older(venv) or (asked.this_python and not runs_this_python(venv)):
             remove_interpreter(venv)
         if is_current(venv, asked.content):
             return 0
@@ -77,11 +77,17 @@ def is_current(venv: Path, content: str) -> bool:
     """Whether the stamp matches. A dev environment also satisfies the runtime one."""
     try:
         stamp = json.loads((venv / STAMP).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     if not (venv / "bin" / "python").exists():
         return False
     return any(stamp == {"content": enough, "digest": digest(enough)} for enough in dict.fromkeys((content, "dev")))
+
+
+def is_older(venv: Path) -> bool:
+    """Whether the environment was made from an earlier Python release than the one that runs this script."""
+    minors = (re.match(r"python3\.(\d+)", folder.name) for folder in venv.glob("lib/python3.*"))
+    return any(int(minor[1]) < sys.version_info.minor for minor in minors if minor)
 
 
 def runs_this_python(venv: Path) -> bool:

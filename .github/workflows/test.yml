@@ -16,11 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test]
-        python: ["3.11", "3.12", "3.13", "3.14"]
-        include:
-          - {target: test-integration, python: "3.11"}
-          - {target: site, python: "3.11"}
+        target: [test, test-integration, site]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -29,7 +25,7 @@ jobs:
       - uses: actions/setup-python@v5
         id: python
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - run: sudo git config --system safe.directory "$PWD"
       # As root, make installs the components. sudo drops CI=true, so the tests that need cgroup v1 are skipped and named.
       - run: sudo make ${{ matrix.target }} PYTHON=${{ steps.python.outputs.python-path }}

@@ -54,15 +54,14 @@ def test_the_workflows_are_valid_and_call_existing_targets():
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     release, test = (yaml.safe_load(file.read_text())["jobs"] for file in files)
     matrix = test["test"]["strategy"]["matrix"]
-    called = {*matrix["target"], *(job["target"] for job in matrix["include"])}
-    assert {*called, *re.findall(r"make (\w+)", str(release))} <= targets
+    assert {*matrix["target"], *re.findall(r"make (\w+)", str(release))} <= targets
 
 
-def test_every_supported_python_is_found_by_make_and_tested():
+def test_one_python_is_required_found_by_make_and_built_into_the_image():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    supported = re.findall(r"Python :: (3\.\d+)", str(project["project"]["classifiers"]))
-    workflow = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())
-    assert workflow["jobs"]["test"]["strategy"]["matrix"]["python"] == supported
-    assert re.findall(r"python(3\.\d+)", (ROOT / "scripts/find-python").read_text()) == supported[::-1]
-    assert f"OLDEST={supported[0]} NEWEST={supported[-1]}" in (ROOT / ".ci/run").read_text()
+    version = (ROOT / ".python-version").read_text().strip()
+    assert project["project"]["requires-python"] == f">={version}"
+    assert re.findall(r"Python :: (3\.\d+)", str(project["project"]["classifiers"])) == [version]
+    assert re.findall(r"python(3\.\d+)", (ROOT / "scripts/find-python").read_text()) == [version]
+    assert f"PYTHON=python:{version}-" in (ROOT / "deploy/Containerfile").read_text()
     assert "python_version" not in project["tool"]["mypy"]

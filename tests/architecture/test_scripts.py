@@ -78,7 +78,7 @@ def test_an_unsuitable_python_is_refused_with_the_requirement() -> None:
         check=False,
     )
     assert found.returncode == 2
-    assert "3.11 or newer" in found.stderr
+    assert "3.15 or newer" in found.stderr
     assert "no-such-python" in found.stderr
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from threading import Event, Lock, Thread
-from typing import Generic, TypeVar
 
 import structlog
 
@@ -34,10 +33,9 @@ __all__ = [
 ]
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 
 
-class _Call(Generic[T]):
+class _Call[T]:
     """One call on a thread of its own."""
 
     def __init__(self, name: str, function: Callable[[], T], ended: Callable[[_Call[T]], None]) -> None:
@@ -68,7 +66,7 @@ class _Call(Generic[T]):
         return self._result[0]
 
 
-class SharedCall(Generic[T]):
+class SharedCall[T]:
     """A check that concurrent callers share, so that one which hangs holds only one thread."""
 
     def __init__(self, clock: Clock, name: str, function: Callable[[], T], *, bound_s: float) -> None:

@@ -22,5 +22,5 @@ def local_zone(environment: Mapping[str, str]) -> tzinfo:
             return ZoneInfo(name)
         with (Path(name) if name else _SYSTEM_ZONE).open("rb") as file:
             return ZoneInfo.from_file(file)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         return UTC

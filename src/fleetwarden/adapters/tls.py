@@ -10,7 +10,7 @@ __all__ = ["accept_older_ca"]
 def accept_older_ca(context: ssl.SSLContext) -> ssl.SSLContext:
     """Accept a CA that the user named even if it lacks key usage or key identifiers, as kubectl and docker do.
 
-    Python 3.13 refuses those by default. The chain and the host name are still verified.
+    Python refuses those by default. The chain and the host name are still verified.
     """
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context

@@ -6,7 +6,7 @@ could affect an operator's decision.
 
 from __future__ import annotations
 
-from typing import TypeAlias, cast
+from typing import cast
 
 from fleetwarden.app.responses import core, fields
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Needed, OutboxRecord, Vote
@@ -40,7 +40,7 @@ __all__ = [
     "work",
 ]
 
-Item: TypeAlias = dict[str, JsonValue]
+type Item = dict[str, JsonValue]
 
 
 def decision(row: ActionDecision) -> core.Decision:

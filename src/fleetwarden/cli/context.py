@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 from threading import Event
-from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec
+from typing import TYPE_CHECKING, Annotated, Any, Concatenate
 from urllib.parse import urlsplit
 
 import typer
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Call", "Common", "NoPlane", "connected", "unconnected"]
 
-P = ParamSpec("P")
 
 ConfigOption = Annotated[
     Path | None,
@@ -286,17 +285,17 @@ def _place(url: str) -> tuple[str, str | None, int | None]:
         return parts.scheme, parts.hostname, -1
 
 
-def connected(command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
+def connected[**P](command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
     """Make a command of a function whose first parameter is its Call: adds the options that all commands share."""
     return _made(command, _shared)
 
 
-def unconnected(command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
+def unconnected[**P](command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
     """Like `connected`, without the connection options, for commands that never call a plane."""
     return _made(command, _shared_by_all)
 
 
-def _made(command: Callable[Concatenate[Call, P], None], options: Callable[..., None]) -> Callable[..., None]:
+def _made[**P](command: Callable[Concatenate[Call, P], None], options: Callable[..., None]) -> Callable[..., None]:
     own = inspect.signature(command, eval_str=True)
     shared = inspect.signature(options, eval_str=True)
     parameters = [*list(own.parameters.values())[1:], *shared.parameters.values()]

@@ -31,5 +31,5 @@ def decoded(content: bytes, url: str) -> Any:
 
     try:
         return json.loads(content, object_hook=Fields)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from enum import StrEnum
 from functools import partial
-from typing import TypeAlias
 
 import msgspec
 import structlog
@@ -67,7 +66,7 @@ __all__ = ["WORK_KIND", "ApprovalService", "VoteResult"]
 
 log = structlog.get_logger(__name__)
 WORK_KIND = "approved_action"
-_Seen: TypeAlias = tuple[Service | None, ObservedService | None]  # a declaration and the observation made with it
+type _Seen = tuple[Service | None, ObservedService | None]  # a declaration and the observation made with it
 RETRY_S = 5.0  # while a freeze, rate limit or other action blocks a granted request
 _NEXT_REQUEST = f"The new request follows within seconds: {command_of(Verb.LIST_APPROVALS)}"
 

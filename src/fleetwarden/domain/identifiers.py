@@ -10,7 +10,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeAlias, overload
+from typing import Any, overload
 
 import msgspec
 
@@ -37,8 +37,8 @@ __all__ = [
     "wall_rfc3339",
 ]
 
-Micros: TypeAlias = int  # microseconds since the epoch, UTC
-JsonValue: TypeAlias = Any  # what JSON can hold
+Micros = int  # microseconds since the epoch, UTC
+JsonValue = Any  # what JSON can hold
 SECOND: Micros = 1_000_000
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NAIVE_EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001 - hot formatting path; naive is twice as fast

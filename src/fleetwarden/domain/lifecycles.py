@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Generic, TypeVar
 
 from fleetwarden.domain.errors import IllegalMove
 
@@ -39,8 +38,6 @@ __all__ = [
     "Phase",
     "WorkState",
 ]
-
-S = TypeVar("S", bound=StrEnum)
 
 
 class OutboxState(StrEnum):
@@ -151,7 +148,7 @@ class FaultState(StrEnum):
     WITHDRAWN = "withdrawn"  # the service was stopped or removed, so it need not serve
 
 
-class Lifecycle(Generic[S]):
+class Lifecycle[S: StrEnum]:
     """A named transition table. States without a row are terminal."""
 
     def __init__(self, name: str, moves: Mapping[S, frozenset[S]]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.globs import Glob
@@ -28,7 +28,7 @@ __all__ = [
     "url_problem",
 ]
 
-Claims: TypeAlias = Mapping[str, Any]
+type Claims = Mapping[str, Any]
 JOB_PREFIX, SIGN_IN_PREFIX = "ci:", "sso:"  # of callers' names; a stored token's name has no colon
 _URL = re.compile(r"https?://(\[[0-9a-f:]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?([/?][!-\"$-~]*)?")
 _LOOPBACK = re.compile(r"localhost|\[::1\]|127(\.[0-9]{1,3}){3}")

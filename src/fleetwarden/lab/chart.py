@@ -10,7 +10,6 @@ import html
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
-from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,7 +26,7 @@ TITLES_MAX = 400  # with more marks, tooltips are omitted
 _STEPS_S = (60, 300, 900, 1800, 3600, 7200, 14_400, 28_800, 43_200, 86_400, 172_800, 345_600, 604_800, 1_209_600)
 
 Ints = NDArray[np.int64]
-Height: TypeAlias = Callable[[float], float]  # maps a count to a y coordinate
+type Height = Callable[[float], float]  # maps a count to a y coordinate
 
 
 def picture(name: str, load: Load, run: Backtest, top: int) -> str:

@@ -74,7 +74,7 @@ class Cells:
         try:
             when = self._datetime(text)
             at = (when if when.tzinfo else when.replace(tzinfo=self.zone, fold=fold)).timestamp()
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             expected = "a time such as 2026-12-01 08:00:00, or Unix seconds; remove rows of totals or units"
             raise BadCell(f"invalid time {short(text)}: expected {expected}") from None
         if not 0 <= at <= SECONDS_MAX:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 
 __all__ = ["ChartSegment", "ChartSegments", "ConsoleSession", "ConsoleSessions", "Flash", "Sample", "SignIn"]
 
-Sample: TypeAlias = tuple[float, float | None]  # seconds since the epoch, and the value from then on; None is a gap
+type Sample = tuple[float, float | None]  # seconds since the epoch, and the value from then on; None is a gap
 
 
 class Flash(Record):

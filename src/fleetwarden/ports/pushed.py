@@ -7,13 +7,13 @@ enter a lifecycle, the ledger or a feed.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from fleetwarden.domain.signals.attestation import SentSample
 
 __all__ = ["PushedSamples", "SampleKey"]
 
-SampleKey: TypeAlias = tuple[str, str, str, str]  # service, source, unit of scale, kind
+type SampleKey = tuple[str, str, str, str]  # service, source, unit of scale, kind
 
 
 class PushedSamples(Protocol):

@@ -7,7 +7,7 @@ NoSample with a reason, never zero. Callers cannot supply queries, only symbols 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Pair, Reading
@@ -43,4 +43,4 @@ class SingleSignalProvider(Protocol):
         """Read one pair; see ScalingSignalProvider for `at`. Raises Retryable if it is unavailable."""
 
 
-SignalProvider: TypeAlias = ScalingSignalProvider | SingleSignalProvider  # accepted from a deployment
+type SignalProvider = ScalingSignalProvider | SingleSignalProvider  # accepted from a deployment

@@ -9,7 +9,7 @@ limit raises Refused and aborts the transaction instead of being truncated.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from fleetwarden.domain.actions import (
     ActionApproval,
@@ -54,8 +54,6 @@ from fleetwarden.ports.shadows import Shadows
 from fleetwarden.ports.updates import UpdateRecords
 from fleetwarden.ports.versions import VersionHistory
 from fleetwarden.ports.watches import Quarantines, Watches
-
-T = TypeVar("T")
 
 
 class DecisionDraft(Record, gc=False):
@@ -715,14 +713,14 @@ class StoreHealth(Record):
 class Store(Protocol):
     """See the module's docstring.  `name` names the transaction in metrics, logs and fault injection."""
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         """Run `fn` in one write transaction and return its value once it is durably committed.
 
         If `fn` raises, nothing of it is kept and the exception passes on.  Raises StoreUnavailable (nothing was
         committed), OutcomeUnknown (PostgreSQL: the connection was lost during COMMIT; read back, never re-run).
         """
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         """Run `fn` in a short read transaction.  Raises StoreUnavailable."""
 
     def health(self) -> StoreHealth: ...

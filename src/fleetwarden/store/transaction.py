@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import Micros
@@ -79,10 +78,8 @@ from fleetwarden.store.sql.session import Session
 
 __all__ = ["Nesting", "Transaction"]
 
-P = TypeVar("P")
 
-
-class _Repository(Generic[P]):
+class _Repository[P]:
     """Creates a repository lazily, since most transactions use only three or four."""
 
     def __init__(self, make: Callable[[Session], P]) -> None:

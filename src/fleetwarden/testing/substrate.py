@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
 from threading import Event, RLock
-from typing import Any, TypeAlias
+from typing import Any
 
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled, Retryable
@@ -33,7 +33,7 @@ from fleetwarden.ports.system import Clock
 
 __all__ = ["Answer", "Delivery", "Effect", "FakeSubstrate"]
 
-_Step: TypeAlias = tuple[int, Callable[[], object]]  # the instance, and what happens to it
+type _Step = tuple[int, Callable[[], object]]  # the instance, and what happens to it
 KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})
 
 

@@ -18,7 +18,7 @@ def test_a_ready_release_that_answers_500_is_rolled_back(world, rig, tmp_path):
     def measure():
         try:
             return metrics_of(rig.docker("exec", "web-web-1", *PROBE))
-        except (AssertionError, subprocess.CalledProcessError):  # the container is being replaced
+        except AssertionError, subprocess.CalledProcessError:  # the container is being replaced
             return None
 
     world.env |= rig.client

@@ -93,7 +93,7 @@ def _wait_gone(pid: int) -> None:
 def _lives(pid: int) -> bool:
     try:
         line = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return line.rpartition(")")[2].split()[0] not in "ZX"
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from threading import Event, Lock
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from fleetwarden.adapters.substrates.process.proc import Stat
@@ -35,8 +35,6 @@ __all__ = [
     "ObservedStore",
     "Steps",
 ]
-
-T = TypeVar("T")
 
 
 class Steps:
@@ -81,7 +79,7 @@ class ObservedStore:
         self._store = store
         self._steps = steps
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         def run(tx: Tx) -> T:
             value = fn(tx)
             self._steps.passed(f"{name}.before")
@@ -91,7 +89,7 @@ class ObservedStore:
         self._steps.passed(f"{name}.after")
         return value
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         return self._store.read(fn)
 
     def health(self) -> StoreHealth:

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any
 
 from httpx2 import Response
 from starlette.testclient import TestClient
@@ -34,7 +34,6 @@ from fleetwarden.web.application import create_app
 
 API = "/api/fleet"
 ORIGIN = "http://127.0.0.1:8800"
-T = TypeVar("T")
 
 
 class PatientClock(FakeClock):
@@ -66,11 +65,11 @@ class BreakableStore:
             raise StoreUnavailable("the database does not answer")
         self._left -= 1
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         self._count()
         return self._store.transact(name, fn)
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         self._count()
         return self._store.read(fn)
 

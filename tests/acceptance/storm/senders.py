@@ -73,7 +73,7 @@ class Senders:
             connection.request("POST", "/api/fleet/events", body, headers)
             answer = connection.getresponse()
             told = answer.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             connection.close()
             return False
         with self._lock:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -24,7 +24,6 @@ from tests.controllers.scaling import Scaling, scaled
 from tests.store.conftest import Database, sqlite
 
 __all__ = ["sqlite"]  # the fixture
-T = TypeVar("T")
 
 
 @pytest.fixture
@@ -43,7 +42,7 @@ class Watched:
         self.written: list[str] = []
         self.broken: set[str] = set()
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         self.written.append(name)
         if name in self.broken:
             raise StoreUnavailable("the disk is full")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -16,8 +16,6 @@ from fleetwarden.ports.stores import Page, Store, Tx
 from tests.domain.events.test_correlation import an_event
 from tests.store.conftest import store as store  # noqa: PLC0414
 
-T = TypeVar("T")
-
 
 class Noted:
     """A store that records the number of events per transaction, and can be made to fail."""
@@ -27,7 +25,7 @@ class Noted:
         self.broken = False
         self.batches: list[list[str]] = []
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         if self.broken:
             raise StoreUnavailable("the disk is full")
         return self._store.transact(name, fn)

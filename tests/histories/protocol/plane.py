@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from threading import Event
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 from fleetwarden.controllers.admission.gate import Gate
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BACK_OFF_S", "RECONCILER", "START_WINDOW_S", "WATCH_S", "SimPlane", "SimStore"]
 
-T = TypeVar("T")
 START_WINDOW_S = 2.0
 WATCH_S = 20.0
 INTERVAL_S = 40.0
@@ -76,7 +75,7 @@ class SimStore:
     def __init__(self, history: History, store: Store, plane: str) -> None:
         self._history, self._store, self._plane = history, store, plane
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         history = self._history
         history.planted.before(name, self)
         history.scheduler.pause(f"{name}?")
@@ -101,7 +100,7 @@ class SimStore:
         history.scheduler.pause(f"{name}!")
         return value
 
-    def _rolled_back(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def _rolled_back[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         """Run a transaction and roll it back, as on a full disk or a conflict."""
         told: list[T] = []
 
@@ -117,10 +116,10 @@ class SimStore:
             self._history.planted.after(name)
         raise AssertionError("a transaction that raises has ended well")
 
-    def _tell_full(self, value: T) -> T:
+    def _tell_full[T](self, value: T) -> T:
         raise StoreUnavailable("the disk is full, and nothing was kept")
 
-    def _at_once(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def _at_once[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         history = self._history
         marker = {
             "step": history.journal.tick(f"{self._plane} {name}"),
@@ -141,7 +140,7 @@ class SimStore:
         finally:
             history.planted.after(name)
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         if self._history.store_fault("read") == "before":
             raise StoreUnavailable("the store cannot be read")
         return self._store.read(fn)

@@ -10,7 +10,7 @@ import random
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -28,7 +28,6 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock
 from fleetwarden.wording.layout import message_of
 
-T = TypeVar("T")
 HISTORIES = 4
 STEPS = 60
 STORM = 80
@@ -56,7 +55,7 @@ class FaultyStore:
     def __init__(self, store: Store, faults: Faults) -> None:
         self._store, self._faults = store, faults
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         if self._faults.chance(0.03):
             raise StoreUnavailable("the store fails")
         value = self._store.transact(name, fn)
@@ -64,7 +63,7 @@ class FaultyStore:
             raise Killed
         return value
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         return self._store.read(fn)
 
     def health(self) -> StoreHealth:

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import structlog
 
@@ -36,11 +35,10 @@ __all__ = [
 
 EVENTS, NOTIFY, PLAYBOOKS, SIGNALS = "events.yml", "notify.yml", "playbooks.yml", "signals.yml"
 LAST_GOOD = "the last good one stays in force"
-T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
-class ReloadingFile(Generic[T]):
+class ReloadingFile[T]:
     """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
 
     grace_s = 0.0  # how long the content of a file that has disappeared stays in force

@@ -28,7 +28,7 @@ FORM_FIELDS_MAX: Final = 32
 KINDS: Final = (alertmanager.SOURCE, uptime_kuma.SOURCE, grafana.SOURCE, portainer.SOURCE, generic.SOURCE)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,61}[a-z0-9])?")
 _ESCAPE = re.compile(rb"(?i)\\(?:\\|ud[89ab]..\\ud[c-f]..|(ud[89a-f][0-9a-f]{2}))")  # group 1: a lone surrogate
-_STATUS_TWICE = re.compile(  # before Python 3.11.5, a possessive group can keep a failed alternative's position
+_STATUS_TWICE = re.compile(
     rb'"(?<!\\")status"\s*:(?>(?:[^{}"]++|"(?!status"\s*:)(?>(?:[^"\\]++|\\.)*)"|\{[^{}]*+\})*)"status"\s*:'
 )
 _DECODE = msgspec.json.Decoder().decode

@@ -63,7 +63,7 @@ class PolledSources:
     def _started(self, source: EventSource, poll: Polling) -> str:
         try:
             return msgspec.json.decode(self._fetched(source, poll, "/api/v2/status"), type=_Status).uptime
-        except (Retryable, msgspec.MsgspecError, ValueError, RecursionError):
+        except Retryable, msgspec.MsgspecError, ValueError, RecursionError:
             return ""
 
     def _fetched(self, source: EventSource, poll: Polling, path: str) -> bytes:

@@ -196,6 +196,6 @@ def reported_time(value: Any) -> Micros | None:
         when = datetime.fromisoformat(value.strip())
         when = when if when.tzinfo is not None else when.replace(tzinfo=UTC)
         at = instant(when)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return from_wall(at) if when.year > _ZERO_YEAR and 0 < at < _LATEST else None

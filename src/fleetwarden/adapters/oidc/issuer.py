@@ -90,7 +90,7 @@ class Issuer:
         """Check signature, issuer, audience and lifetime, and return the claims. Raises InvalidToken or Retryable."""
         try:
             header = jwt.get_unverified_header(token)
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             raise InvalidToken("it is malformed") from None
         if header.get("alg") not in ALGORITHMS:
             raise InvalidToken("wrong algorithm; expected an RSA, ECDSA or EdDSA signature")
@@ -111,7 +111,7 @@ class Issuer:
                 continue
             try:
                 key = jwt.PyJWK(entry, algorithm)
-            except (jwt.PyJWTError, ValueError, TypeError):  # a key of another type
+            except jwt.PyJWTError, ValueError, TypeError:  # a key of another type
                 continue
             try:
                 return jwt.decode(

@@ -65,7 +65,7 @@ class Transport:
             raise ProviderUnavailable(f"the identity provider at {host} responded with status {status}")
         try:
             return status, _OBJECT.decode(content)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        except msgspec.MsgspecError, UnicodeError, RecursionError:
             return status, {}
 
     def _exchange(self, url: str, form: Mapping[str, str] | None, authorization: str) -> tuple[int, bytes]:

@@ -9,7 +9,6 @@ from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from threading import Lock
-from typing import TypeVar
 
 import msgspec
 
@@ -33,7 +32,6 @@ _MANIFESTS = (
     "application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, "
     "application/vnd.oci.image.manifest.v1+json, application/vnd.docker.distribution.manifest.v2+json"
 )
-T = TypeVar("T")
 
 
 class _Platform(msgspec.Struct):
@@ -162,7 +160,7 @@ class RegistryClient:
             raise RegistryError(f"{repository.repository} has a manifest of an unsupported format", status=400)
         return self._fetch(repository, "blobs", manifest.config.digest, _Config)
 
-    def _fetch(self, repository: Reference, kind: str, digest: str, model: type[T]) -> T:
+    def _fetch[T](self, repository: Reference, kind: str, digest: str, model: type[T]) -> T:
         if DIGEST.fullmatch(digest):
             accept = _MANIFESTS if kind == "manifests" else "*/*"
             body = self._session(repository).request("GET", repository.path, f"{kind}/{digest}", accept).body
@@ -183,7 +181,7 @@ class RegistryClient:
             return self._sessions[key]
 
 
-def _decoded(body: bytes, model: type[T], repository: Reference) -> T:
+def _decoded[T](body: bytes, model: type[T], repository: Reference) -> T:
     try:
         return msgspec.json.decode(body, type=model)
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from threading import Lock
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.domain.autoscaling.parser import SIGNALS_MAX
@@ -21,10 +21,9 @@ __all__ = ["BATCH_S", "QUERIES_MAX", "QUERY_S", "BatchedSource", "no_sample", "r
 QUERIES_MAX = 64  # distinct queries per batch; the rest are rotated
 BATCH_S = 10.0
 QUERY_S = 5.0
-R = TypeVar("R")  # a source's response
 
 
-class _PendingBatch(Generic[R]):
+class _PendingBatch[R]:
     """One source's pending batch: its queries, their futures and the readings known so far."""
 
     def __init__(
@@ -52,7 +51,7 @@ def read_all(
     return [source.collect(batch, until) for (source, _), batch in zip(asked, batches, strict=True)]
 
 
-class BatchedSource(ABC, Generic[R]):
+class BatchedSource[R](ABC):
     """One server.
 
     Concurrency and per-batch query limits are divided `among` this many servers, so a hung one uses only its own share.

@@ -10,11 +10,9 @@ import queue
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from threading import Lock, Thread
-from typing import TypeVar
 
 __all__ = ["SLOTS", "QueryWorkers"]
 
-T = TypeVar("T")
 SLOTS = 4
 
 
@@ -28,7 +26,7 @@ class QueryWorkers:
         self._lock = Lock()
         self._started = False
 
-    def ask(self, calls: Sequence[Callable[[], T]]) -> list[Future[T]]:
+    def ask[T](self, calls: Sequence[Callable[[], T]]) -> list[Future[T]]:
         """Queue these calls in order. A call cancelled before it starts never runs."""
         with self._lock:
             if not self._started:

@@ -53,7 +53,7 @@ class ApprovalOperations:
         """
         try:
             approval = self._approvals.show(parse_id("A", job_id))
-        except (NotFound, Misconfigured):
+        except NotFound, Misconfigured:
             return self._answer(caller, job_id, decision, reason)
         with journaling_refusals(self._store, caller, approval.request.target, f"vote on {approval.id}"):
             return self._answer(caller, job_id, decision, reason)

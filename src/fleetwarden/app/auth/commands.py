@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -22,8 +21,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["CommandGate"]
-
-T = TypeVar("T")
 
 
 class _CommandRefused(Refused):
@@ -52,7 +49,7 @@ class CommandGate:
         """The services that a command can affect, also while the registry's file is invalid."""
         return {} if self._configuration is None else self._configuration.current().last_good_fleet.services
 
-    def run(
+    def run[T](
         self, name: str, caller: Caller, effects: Callable[[Tx], Iterable[Command]], change: Callable[[Tx], T]
     ) -> T:
         """Judge each effect as the caller's and make the change, in one transaction under the admission lock.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -18,7 +17,6 @@ from fleetwarden.ports.stores import JournalEntry, Page, Store, Tx, WorkItem
 
 __all__ = ["Lineages", "intent_view"]
 
-T = TypeVar("T", WorkItem, JournalEntry)
 
 LIMIT = 500
 _DIGEST_PREFIX = "sha256:"
@@ -146,7 +144,7 @@ def _notices(tx: Tx, row: IntentRow, action: str) -> list[JsonValue]:
     ]
 
 
-def _all(ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
+def _all[T: (WorkItem, JournalEntry)](ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
     """Iterate over all pages."""
     while found := ask(page):
         yield from found

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
-from typing import Literal, Protocol, TypeAlias, TypeVar
+from typing import Literal, Protocol
 
 from fleetwarden.adapters.deadlines import SharedCall
 from fleetwarden.adapters.system import SystemClock
@@ -42,8 +42,7 @@ __all__ = [
     "store_unreachable",
 ]
 
-T = TypeVar("T")
-Level: TypeAlias = Literal["ok", "warning", "error"]
+type Level = Literal["ok", "warning", "error"]
 INCIDENTS_MAX = 5
 QUEUE_WAITS_S = 120  # due work normally starts within a second or two
 STEPS_LOOKED_AT = 500
@@ -267,7 +266,7 @@ def _tokens(tx: Tx, now: Micros) -> list[Finding]:
 class Readable(Protocol):
     """The read-only part of a store."""
 
-    def read(self, fn: Callable[[Tx], T]) -> T: ...
+    def read[T](self, fn: Callable[[Tx], T]) -> T: ...
 
     def health(self) -> StoreHealth: ...
 

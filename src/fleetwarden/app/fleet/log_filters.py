@@ -38,5 +38,5 @@ def _time_of(line: str) -> Micros | None:
     found = _LEADING_TIME.match(line)
     try:
         return None if found is None else from_wall(instant(datetime.fromisoformat(found[1]).astimezone()))
-    except (ValueError, OverflowError):  # digits that make no date
+    except ValueError, OverflowError:  # digits that make no date
         return None

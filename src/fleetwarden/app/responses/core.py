@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Generic, Literal, NotRequired, TypeVar
-
-from typing_extensions import TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 from fleetwarden.app.responses.autoscaling import Evaluation, Intent
 from fleetwarden.app.responses.concerns import Concern
@@ -47,13 +45,12 @@ __all__ = [
     "Work",
 ]
 
-T = TypeVar("T")
 VoteDecision = Literal["approved", "denied"]
 VoteOutcome = Literal["granted", "rejected", "noted"]
 FreezeScope = Literal["all", "group", "kind", "service"]
 
 
-class PageOf(TypedDict, Generic[T]):
+class PageOf[T](TypedDict):
     """One page of a list, newest first.  `next` is the cursor of the page after, or null."""
 
     items: list[T]

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Any, TypeAlias
-
-from typing_extensions import TypedDict
+from typing import Annotated, Any, TypedDict
 
 from fleetwarden.domain.blocks import Cause
 
@@ -19,8 +17,8 @@ class _DateTime:
         return handler(schema) | {"format": "date-time"}
 
 
-Json: TypeAlias = dict[str, Any]
-Time: TypeAlias = Annotated[str, _DateTime()]
+Json = dict[str, Any]
+Time = Annotated[str, _DateTime()]
 
 
 class Block(TypedDict):

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum, auto
-
-from typing_extensions import TypedDict
+from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.watches.watch import OnFail, Sight, WatchStatus

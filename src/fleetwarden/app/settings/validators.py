@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
 from fleetwarden.domain.parsing.spellings import as_hours, as_list, as_time_of_day
@@ -34,9 +34,6 @@ class Hidden(Protocol):
     """A secret value that prints as asterisks."""
 
     def get_secret_value(self) -> str: ...
-
-
-Secret = TypeVar("Secret", bound=Hidden)
 
 
 def actuators(value: object) -> object:
@@ -94,7 +91,7 @@ def lower(value: object) -> object:
     return value.lower() if isinstance(value, str) else value
 
 
-def store_url(value: Secret) -> Secret:
+def store_url[Secret: Hidden](value: Secret) -> Secret:
     scheme, found, rest = value.get_secret_value().partition("://")
     if not found or scheme not in ("sqlite", "postgresql") or not rest.strip("/"):
         raise ValueError("neither sqlite:///PATH nor postgresql://USER@HOST/DATABASE, nor the path of a file")

@@ -35,7 +35,7 @@ class HighWaterMark:
     def read(self) -> int:
         try:
             return int(self._file.read_text(encoding="ascii"))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
 
     def enforce(self, store: Store) -> None:

@@ -8,16 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Generic, TypeVar
 
 from fleetwarden.ports.stores import Tx
 
 __all__ = ["ReadAhead"]
 
-Row = TypeVar("Row")
 
-
-class _Lookup(Generic[Row]):
+class _Lookup[Row]:
     """Reads all `names` with `each` at first use, and any other name with `one`."""
 
     def __init__(

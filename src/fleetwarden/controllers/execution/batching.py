@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from threading import Event, Lock
-from typing import Generic, TypeVar
 
 import structlog
 
@@ -28,8 +27,6 @@ QUEUE_WAIT_S = 0.25  # a blocked leader delays queued items by at most this
 ROW_WAIT_S = 0.1  # for a batch's row locks; well below PostgreSQL's deadlock timeout
 _COMMIT_WAIT_S = 60.0
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 Wait = Callable[[Event, float], bool]
 
 
@@ -42,7 +39,7 @@ class _State(Enum):
     UNKNOWN = auto()
 
 
-class _Ticket(Generic[Item, Result]):
+class _Ticket[Item, Result]:
     result: Result
 
     def __init__(self, fence: LeaseFence, item: Item) -> None:
@@ -52,7 +49,7 @@ class _Ticket(Generic[Item, Result]):
         self.woken = Event()
 
 
-class Batcher(Generic[Item, Result]):
+class Batcher[Item, Result]:
     """Runs `work` in transactions called `name`. It receives items of one lease and returns their results in order."""
 
     def __init__(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -21,7 +20,6 @@ from fleetwarden.ports.stores import Tx
 
 __all__ = ["with_ledger"]
 
-R = TypeVar("R", OutboxRecord, ActionApproval)
 LEAD: Micros = 10 * SECOND  # a repair may be requested before the fault is recorded
 RECORDS_MAX = 50
 ROLLBACK_TEXT_MAX = 2000
@@ -49,7 +47,9 @@ def _in_order(entries: Sequence[Entry]) -> tuple[Entry, ...]:
     return tuple(sorted(entries, key=lambda entry: entry.at))
 
 
-def _newest(query: Callable[[Page], Sequence[R]], names: Sequence[str], since: Micros) -> list[R]:
+def _newest[R: (OutboxRecord, ActionApproval)](
+    query: Callable[[Page], Sequence[R]], names: Sequence[str], since: Micros
+) -> list[R]:
     """Return the newest actions or approvals of these services, the newest first."""
     targets = names if len(names) <= SINGLY_MAX else [None]  # None queries all services at once
     found = [row for name in targets for row in query(Page(target=name, since=since, limit=RECORDS_MAX))]

@@ -6,20 +6,17 @@ A preview runs the same code as the real operation, so they cannot diverge. Afte
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from fleetwarden.ports.stores import Store, Tx
 
 __all__ = ["preview_transaction"]
-
-T = TypeVar("T")
 
 
 class _RolledBack(Exception):
     """Raised to roll back a preview."""
 
 
-def preview_transaction(store: Store, fn: Callable[[Tx], T]) -> T:
+def preview_transaction[T](store: Store, fn: Callable[[Tx], T]) -> T:
     """Run `fn` in a transaction that is rolled back, and return its result. Raises like `store.transact`."""
     results: list[T] = []
 

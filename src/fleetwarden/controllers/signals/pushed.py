@@ -125,5 +125,5 @@ def _rows(services: Sequence[str], after: SampleKey | None, limit: int, tx: Tx) 
 def _place(after: str) -> tuple[int, SampleKey | None]:
     try:
         return msgspec.json.decode(after.encode(), type=tuple[int, SampleKey | None])
-    except (msgspec.MsgspecError, UnicodeError):
+    except msgspec.MsgspecError, UnicodeError:
         raise Refused("invalid cursor for pushed samples", code=SignalFault.MALFORMED_CURSOR.value) from None

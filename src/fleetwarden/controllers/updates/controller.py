@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -60,7 +60,6 @@ ABSENT_FOR: Micros = 600 * SECOND  # a repository keeps its images' ages while i
 
 
 _LISTED = f"see {command_of(Verb.LIST_UPDATES)}"
-T = TypeVar("T")
 
 
 class _Refusal(NamedTuple):
@@ -233,7 +232,7 @@ class UpdateController:
         updates, requests = self._with_planner(found, repositories, before, requested_at, UpdatePlanner.plan)
         return [*updates, *(each for each in found.values() if isinstance(each, Update))], requests
 
-    def _with_planner(
+    def _with_planner[T](
         self,
         found: Mapping[str, Follower | Update],
         repositories: Mapping[str, Repository],

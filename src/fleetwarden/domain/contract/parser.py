@@ -7,7 +7,6 @@ one failure domain. Invalid entries get no defaults: an invalid pool is dropped 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
 
 from fleetwarden.domain.contract.authority import Catalogue, registrations_for
 from fleetwarden.domain.contract.records import (
@@ -32,7 +31,6 @@ from fleetwarden.domain.specs.windows import DAYS, read_window
 
 __all__ = ["DEFAULT", "CountBounds", "Declared", "UnitSpec", "assemble", "read_declared", "read_unit"]
 
-T = TypeVar("T")
 DEFAULT = "default"
 _POOL = ("capacity", "headroom", "quota", "failure_domain", "offline")
 _WORKLOAD = ("tenant", "workload", "pool", "cadence", "concurrency", "max_units", "burst_units")
@@ -96,7 +94,7 @@ def read_declared(found: Findings, keys: Mapping[str, Node]) -> Declared:
     return Declared(domains=domains, pools=pools, workloads=workloads)
 
 
-def _named(
+def _named[T](
     found: Findings, node: Node | None, what: str, read: Callable[[Findings, str, Node], T | None]
 ) -> dict[str, T]:
     """Parse a mapping of named entries, each independently."""

@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache, wraps
 from itertools import pairwise
-from typing import Final, TypeVar
+from typing import Final
 
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 
@@ -164,10 +164,7 @@ _TEST = re.compile(r"^\W*test(?:[ _-]?(?:alert|notification|message|event))?\W*$
 _ALWAYS = frozenset({"watchdog", "deadmansswitch", "deadmanssnitch", "deadmanswitch", "infoinhibitor"})
 
 
-A = TypeVar("A")
-
-
-def _remembered(judge: Callable[..., A]) -> Callable[..., A]:
+def _remembered[A](judge: Callable[..., A]) -> Callable[..., A]:
     """Cache a classifier, since alert names repeat and classification is expensive."""
     known = lru_cache(maxsize=_KNOWN_MAX)(judge)
 

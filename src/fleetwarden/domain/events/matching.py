@@ -8,7 +8,7 @@ action.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.events.workloads import Key, Workload, container_keys, workload_keys
@@ -19,7 +19,7 @@ from fleetwarden.domain.records import Record
 
 __all__ = ["DEFAULT_LABELS", "Match", "Matcher", "read_match"]
 
-Match: TypeAlias = tuple[tuple[str, str], ...]  # (label, glob) pairs that must all match
+type Match = tuple[tuple[str, str], ...]  # (label, glob) pairs that must all match
 _UNDERSCORES: Final = str.maketrans("./", "__")
 MATCHES_MAX: Final = 64
 LABELS_MAX: Final = 16

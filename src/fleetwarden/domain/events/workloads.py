@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Final, Protocol, TypeAlias, runtime_checkable
+from typing import Final, Protocol, runtime_checkable
 
 from fleetwarden.domain.records import Record
 
@@ -26,7 +26,7 @@ class WorkloadKind(StrEnum):
     CONTAINER = "container"
 
 
-Key: TypeAlias = tuple[WorkloadKind, str, str]  # the kind, the namespace or project (or ""), and the name
+type Key = tuple[WorkloadKind, str, str]  # the kind, the namespace or project (or ""), and the name
 
 _PROJECT: Final = "container_label_com_docker_compose_project"
 _COMPOSE_SERVICE: Final = "container_label_com_docker_compose_service"

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from enum import StrEnum, auto
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -31,7 +30,6 @@ __all__ = [
     "local_time",
 ]
 
-V = TypeVar("V")
 
 MINUTE: Micros = 60 * SECOND
 DAY: Micros = 24 * 60 * MINUTE
@@ -141,7 +139,7 @@ class Agenda(Record, omit_defaults=True):
         return replace(self, advised=_remembered(self.advised, incident, command))
 
 
-def _remembered(known: Mapping[str, V], key: str, value: V) -> dict[str, V]:
+def _remembered[V](known: Mapping[str, V], key: str, value: V) -> dict[str, V]:
     """Return the mapping with this entry. A full mapping forgets another entry, which may repeat a message."""
     others = [each for each in known.items() if each[0] != key]
     return dict([*others[-REMEMBERED_MAX + 1 :], (key, value)])

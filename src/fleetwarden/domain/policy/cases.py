@@ -207,7 +207,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
 def _moment(findings: Findings, node: Node) -> Micros | None:
     try:
         return micros_of(str(node.value))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         findings.problem(node, f"{quoted(node)} is not a valid time, write one such as 2026-12-02T12:00:00Z")
         return None
 
@@ -260,7 +260,7 @@ def _overrides(node: Node | None, findings: Findings) -> tuple[Rule, ...]:
         value: Any = item.plain()
         try:
             rule = override_of(value)
-        except (KeyError, TypeError, AttributeError):
+        except KeyError, TypeError, AttributeError:
             findings.problem(item, "overrides: expected a rule as in a policy file, with an id")
         except FleetError as error:
             findings.problem(item, f"overrides: {error}")

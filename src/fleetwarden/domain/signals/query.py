@@ -214,7 +214,7 @@ def position_of(cursor: str, query_digest: str) -> Position:
         body, checksum = msgspec.json.decode(raw, type=tuple[dict[str, str | int], str])
         position = msgspec.convert(body, Position)
         valid = checksum == digest(body) and cursor_of(position) == cursor and position.number >= 0 <= position.items
-    except (ValueError, UnicodeError, binascii.Error, msgspec.MsgspecError):
+    except ValueError, UnicodeError, binascii.Error, msgspec.MsgspecError:
         valid, position = False, None
     if not valid or position is None:
         raise Refused(

@@ -215,7 +215,7 @@ def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
     if isinstance(name, str) and _ZONE.fullmatch(name) and name != "Factory":
         try:
             return name, zoneinfo.ZoneInfo(name)
-        except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+        except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
             pass  # reported below, with a suggestion
     hint = close(name[:64], zoneinfo.available_timezones()) if isinstance(name, str) else ""
     findings.problem(

@@ -101,7 +101,7 @@ def private_key(file: Path | None) -> Ed25519PrivateKey:
     """Load a PEM key, or generate one for a single use. Raises Misconfigured."""
     try:
         key = Ed25519PrivateKey.generate() if file is None else serialization.load_pem_private_key(_read(file), None)
-    except (TypeError, ValueError, UnsupportedAlgorithm):
+    except TypeError, ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, Ed25519PrivateKey):
         hint = "create one with: openssl genpkey -algorithm ed25519 -out FILE"
@@ -116,7 +116,7 @@ def public_key(given: str) -> Ed25519PublicKey:
             key = serialization.load_pem_public_key(_read(Path(given)))
         else:
             key = Ed25519PublicKey.from_public_bytes(bytes.fromhex(given))
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, Ed25519PublicKey):
         raise Misconfigured(f"invalid public key: {given[:80]!r}; expected 64 hex digits or an Ed25519 PEM file")

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -25,7 +25,6 @@ SLICES_MAX: Final = 4  # per tick, for a recording that is finer than the ticks
 
 Floats = NDArray[np.float64]
 Period = tuple[Micros, Micros]  # from, and up to
-T = TypeVar("T", np.float64, np.int64)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +99,7 @@ def demand_of(rows: Ticks, load: Floats, tick_us: Micros, startup_s: float) -> D
     )
 
 
-def rolling(combine: np.ufunc, values: NDArray[T], span: int) -> NDArray[T]:
+def rolling[T: (np.float64, np.int64)](combine: np.ufunc, values: NDArray[T], span: int) -> NDArray[T]:
     """The maximum or minimum of each value and the `span` - 1 before it."""
     result, covered = values.copy(), 1
     while covered < min(span, len(values)):

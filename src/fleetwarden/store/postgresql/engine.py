@@ -9,7 +9,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 import psycopg
 
@@ -36,7 +35,6 @@ from fleetwarden.store.transaction import Nesting, Transaction
 
 __all__ = ["PostgresqlStore"]
 
-T = TypeVar("T")
 CONNECTIONS_MAX = 16
 CONNECTION_WAIT_S = 10.0
 RUNS_MAX = 6
@@ -84,7 +82,7 @@ class PostgresqlStore:
         self._stall_limit_s = limit_s
         self._begin_write = f"{_BEGIN}; SET LOCAL idle_in_transaction_session_timeout = {int(limit_s * 1000)}"
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         self._nesting.refuse()
         for run in range(1, RUNS_MAX + 1):
             try:
@@ -104,7 +102,7 @@ class PostgresqlStore:
                 return value
         raise AssertionError("the loop ends by return or raise")
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         self._nesting.refuse()
         connection = self._begin(_BEGIN_READ)
         session = PostgresqlSession(connection, self.time, self._where, writable=False)
@@ -145,7 +143,7 @@ class PostgresqlStore:
                 finally:
                     self._roll_back(connection)
 
-    def _once(self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
+    def _once[T](self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
         connection = self._begin(self._begin_write)
         began = self._clock.monotonic()
         session = PostgresqlSession(connection, self.time, self._where, writable=True)

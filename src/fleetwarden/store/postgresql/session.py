@@ -8,7 +8,7 @@ run in different server sessions, so none keeps settings or prepared statements.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 import psycopg
 from psycopg import conninfo
@@ -31,7 +31,7 @@ __all__ = [
     "translated",
 ]
 
-Address: TypeAlias = str | Callable[[], str]  # a URL, or a function called for each connection
+type Address = str | Callable[[], str]  # a URL, or a function called for each connection
 
 _ADMISSION_LOCK = 0x666C_6565  # the class of our advisory locks; the second number is the schema's
 _LOCK_EXCLUSIVE = b"SELECT pg_advisory_xact_lock(%s, hashtext(current_schema()))"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -34,7 +34,6 @@ TEXT_BYTES_MAX = 4 * 1024  # names, rules, reasons
 PROSE_BYTES_MAX = 64 * 1024  # fields that may quote program output: details, errors, notes, notices
 JSON_BYTES_MAX = 256 * 1024
 
-R = TypeVar("R")
 _DECODE_ANY = msgspec.json.Decoder()
 _REASON = msgspec.json.Decoder(Reason)
 
@@ -83,7 +82,7 @@ def plain_json(stored: str) -> Any:
     return _DECODE_ANY.decode(stored)
 
 
-def reading(what: str) -> Callable[[Callable[[Row], R]], Callable[[Row], R]]:
+def reading[R](what: str) -> Callable[[Callable[[Row], R]], Callable[[Row], R]]:
     """Decorate a row decoder so that an invalid row raises StoreUnavailable."""
 
     def decorate(build: Callable[[Row], R]) -> Callable[[Row], R]:

@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from fleetwarden.domain.errors import StoreUnavailable
 
 __all__ = ["Pool"]
 
-C = TypeVar("C")
 
-
-class Pool(Generic[C]):
+class Pool[C]:
     """Lends connections made by `connect`, at most `size` at once; waits at most `wait_s` seconds for one."""
 
     def __init__(self, connect: Callable[[], C], disconnect: Callable[[C], None], *, size: int, wait_s: float) -> None:

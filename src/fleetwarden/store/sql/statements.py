@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.dialects.postgresql import Insert
@@ -38,7 +38,7 @@ __all__ = [
     "write",
 ]
 
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 SQLITE: sa.Dialect = SQLiteDialect_pysqlite(paramstyle="qmark")
 POSTGRESQL: sa.Dialect = PGDialect_psycopg()  # type: ignore[no-untyped-call]  # SQLAlchemy gave it no types
 _INTEGER = sa.BigInteger()

@@ -15,7 +15,7 @@ import sqlite3
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from fleetwarden.domain.errors import FleetError, Misconfigured, StoreUnavailable
 from fleetwarden.ports.stores import StoreHealth, Tx
@@ -40,7 +40,6 @@ from fleetwarden.store.transaction import Nesting, Transaction
 
 __all__ = ["SqliteStore", "outdated_sqlite"]
 
-T = TypeVar("T")
 READERS_MAX = 16
 READER_WAIT_S = 10.0
 WAL_BYTES_MAX = 16 * 1024 * 1024  # a larger WAL is truncated when idle
@@ -108,7 +107,7 @@ class SqliteStore:
         """Record this plane's URL and configuration folder in the lock file."""
         self._ownership.announce(url, config)
 
-    def transact(self, name: str, fn: Callable[[Tx], T]) -> T:
+    def transact[T](self, name: str, fn: Callable[[Tx], T]) -> T:
         self._nesting.refuse()
         job = Job(name, fn)
         self._queue.submit(job)
@@ -118,7 +117,7 @@ class SqliteStore:
         self.on_commit(name)
         return cast(T, job.value)
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         self._nesting.refuse()
         self._refuse_if_broken()
         connection = self._readers.take()

@@ -9,7 +9,6 @@ import sqlite3
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
-from typing import TypeVar
 
 from fleetwarden.ports.stores import StoreHealth, Tx
 from fleetwarden.ports.system import Clock
@@ -18,8 +17,6 @@ from fleetwarden.store.sqlite.timekeeper import LocalTime
 from fleetwarden.store.transaction import Transaction
 
 __all__ = ["ReadOnlyStore"]
-
-T = TypeVar("T")
 
 
 class ReadOnlyStore:
@@ -30,7 +27,7 @@ class ReadOnlyStore:
         self._clock = clock
         self.time = LocalTime(clock)
 
-    def read(self, fn: Callable[[Tx], T]) -> T:
+    def read[T](self, fn: Callable[[Tx], T]) -> T:
         """Run `fn` in a read transaction using the local clock. Raises StoreUnavailable."""
         where = str(self._database)
         with closing(connect_reader(self._database)) as connection:

@@ -10,7 +10,7 @@ import asyncio
 import json
 import math
 from difflib import get_close_matches
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 from urllib.parse import parse_qsl
 
 from fastapi import Depends, Request
@@ -30,8 +30,6 @@ WHOLE_MAX = 2**63 - 1
 FORM_FIELDS_MAX = 64
 FINDINGS_MAX = 20
 
-B = TypeVar("B", bound="ClosedBody")
-
 
 class ClosedBody(BaseModel):
     """Base of request bodies: unknown fields are refused, and nothing is converted."""
@@ -39,7 +37,7 @@ class ClosedBody(BaseModel):
     model_config = ConfigDict(extra="forbid", strict=True, allow_inf_nan=False, frozen=True)
 
 
-def json_body(model: type[B]) -> Any:
+def json_body[B: "ClosedBody"](model: type[B]) -> Any:
     """A dependency that reads the request's body as `model`.  Raises Malformed, BodyTooLarge, BodyTimeout."""
 
     async def read(request: Request) -> B:
@@ -124,7 +122,7 @@ def _problem_of_scalar(value: JsonValue) -> str | None:
     return None
 
 
-def validated(model: type[B], value: JsonValue) -> B:
+def validated[B: "ClosedBody"](model: type[B], value: JsonValue) -> B:
     """`value` as the model.  Raises Malformed naming the fields that are wrong."""
     if not isinstance(value, dict):
         raise Malformed("the body is not a JSON object")

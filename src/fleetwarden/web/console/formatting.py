@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, tzinfo
 from itertools import groupby
-from typing import Any, TypeVar
+from typing import Any
 
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import Kind, Source
@@ -58,7 +58,6 @@ __all__ = [
 ]
 
 Item = Mapping[str, Any]
-T = TypeVar("T")
 _VERBS: Mapping[str, Mapping[str, str]] = {
     Kind.RESTART: {"": "Restart", "doing": "Restarting", "done": "Restarted"},
     Kind.SCALE: {"": "Scale", "doing": "Scaling", "done": "Scaled"},
@@ -172,7 +171,7 @@ def rollout_in_words(rollout: Item) -> str:
     return f"{count}{rollout['message']}" + (f"; it ends at {rollout['until']}" if rollout["until"] else "")
 
 
-def by_day(rows: Sequence[tuple[str, T]], now: str, zone: tzinfo) -> list[tuple[str, list[tuple[str, T]]]]:
+def by_day[T](rows: Sequence[tuple[str, T]], now: str, zone: tzinfo) -> list[tuple[str, list[tuple[str, T]]]]:
     """Group rows that begin with their time under the names of their days in that zone."""
 
     def day_of(at: str) -> date:

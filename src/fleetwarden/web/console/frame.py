@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, tzinfo
-from typing import TypeAlias
 from urllib.parse import quote, unquote, urlencode
 from zoneinfo import ZoneInfo
 
@@ -24,7 +23,7 @@ from fleetwarden.web.console.visit import Values, Visit
 
 __all__ = ["FOLLOW", "Reader", "attachment", "page"]
 
-Reader: TypeAlias = Callable[[Visit], Values | Response]
+type Reader = Callable[[Visit], Values | Response]
 FOLLOW = "follow"  # in an address: the id of the request whose progress the page shows
 ZONE_COOKIE = "fleetwarden_zone"  # set by `times.js`, so that days begin at the reader's midnight
 FREEZES_NAMED = 3
@@ -93,7 +92,7 @@ def _message(session: Session, request: Request, back: str) -> object:
 def _zone_of(request: Request) -> tzinfo:
     try:
         return ZoneInfo(unquote(request.cookies.get(ZONE_COOKIE, "UTC"))[:64])
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         return UTC
 
 

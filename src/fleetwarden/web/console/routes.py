@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote, urlencode
 
 from fastapi import APIRouter, Request
@@ -52,8 +52,8 @@ class Followed(NamedTuple):
     record: str
 
 
-Form: TypeAlias = dict[str, str]
-Act: TypeAlias = Callable[[Request, Caller, Form], str | Followed]  # handles a form and returns a message
+type Form = dict[str, str]
+type Act = Callable[[Request, Caller, Form], str | Followed]  # handles a form and returns a message
 MESSAGES_SHOWN = 3
 _TYPED = ("what", "for", "reason")  # the fields that return to a form after a mistake
 

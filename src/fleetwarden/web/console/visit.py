@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, tzinfo
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any
 
 from fleetwarden.app.auth.identity import Caller, Role
 from fleetwarden.app.auth.voting import grant_refusal
@@ -16,7 +16,7 @@ from fleetwarden.web.api.context import ServedPlane
 
 __all__ = ["Values", "Visit", "missing_role", "whole_number"]
 
-Values: TypeAlias = dict[str, Any]
+type Values = dict[str, Any]
 
 
 class Visit:

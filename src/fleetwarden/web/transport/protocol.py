@@ -125,7 +125,7 @@ class Wire(HttpToolsProtocol):
         if getattr(self.cycle, "response_complete", True):  # there is no cycle before the first request
             self.transport.close()
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         self._kept_bytes += len(data)
         super().data_received(data)
         if self._kept_bytes > HEAD_BYTES_MAX and not self.transport.is_closing():

@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 __all__ = ["BehindProxy", "Network", "client_address"]
 
-Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+type Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _FORWARDED_FOR = "fleetwarden.forwarded_for"  # in the scope of a request that came through the proxy
 
 

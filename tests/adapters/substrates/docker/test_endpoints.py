@@ -6,7 +6,6 @@ import ssl
 import subprocess
 import sys
 from contextlib import closing, contextmanager
-from types import SimpleNamespace
 
 import pytest
 
@@ -33,7 +32,7 @@ def heals(bench, **connection):
 
 @contextmanager
 def tls_proxy(bench, tls):
-    """The bench ends first, since it reconnects: Python 3.11 leaks a TLS socket that is reset before its handshake."""
+    """The bench ends first, since it reconnects: a TLS socket that is reset before its handshake can leak."""
     with proxy_to(bench.rig, tls) as secure, closing(bench):
         yield secure
 
@@ -74,8 +73,7 @@ def issued(folder):
     return tls
 
 
-def test_a_named_ca_without_a_key_usage_is_accepted_and_the_host_name_is_checked(bench, tmp_path, monkeypatch):
-    monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))  # selects strict verification
+def test_a_named_ca_without_a_key_usage_is_accepted_and_the_host_name_is_checked(bench, tmp_path):
     container(bench)
     with tls_proxy(bench, issued(tmp_path / "certs")) as secure:
         block = {"container": "app", "endpoint": secure.address, "tls": "certs"}

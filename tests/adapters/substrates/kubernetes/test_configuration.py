@@ -103,14 +103,7 @@ def test_exec_plugins_may_issue_certificates_and_their_failures_are_reported(kub
 
 
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
-def test_a_ca_that_plain_openssl_made_is_trusted(tmp_path, monkeypatch):
-    """Python 3.13 verifies strictly by default, which is imitated here for the older versions."""
-
-    def strict(*arguments, default=ssl.create_default_context, **options):
-        context = default(*arguments, **options)
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
-
+def test_a_ca_that_plain_openssl_made_is_trusted(tmp_path):
     def openssl(words):
         subprocess.run(["openssl", *words.split()], cwd=tmp_path, check=True, capture_output=True)
 
@@ -121,7 +114,6 @@ def test_a_ca_that_plain_openssl_made_is_trusted(tmp_path, monkeypatch):
     openssl("x509 -req -in server.csr -CA ca.pem -CAkey ca.key -extfile names -out server.pem")
     served = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     served.load_cert_chain(tmp_path / "server.pem", tmp_path / "server.key")
-    monkeypatch.setattr(ssl, "create_default_context", strict)
     with HTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler) as server:
         server.socket = served.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.handle_request, daemon=True).start()

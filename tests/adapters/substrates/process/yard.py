@@ -170,5 +170,5 @@ def http_health(**fields: Any) -> HealthCheck:
 def _gone_is_fine() -> Iterator[None]:
     try:
         yield
-    except (ProcessLookupError, ChildProcessError):
+    except ProcessLookupError, ChildProcessError:
         return

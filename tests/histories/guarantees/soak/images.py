@@ -62,14 +62,7 @@ def shop_layer():
     files = _tree(postgresql) | _tree(f"/usr/share/postgresql/{postgresql.name}") | _tree("/usr/share/zoneinfo/UTC")
     for program in ("redis-server", "nginx"):
         files |= _tree(shutil.which(program), f"/bin/{program}")
-    for package in (
-        "psycopg",
-        "psycopg_binary",
-        "psycopg_binary.libs",
-        "redis",
-        "async_timeout",
-        "typing_extensions.py",
-    ):
+    for package in ("psycopg", "psycopg_binary", "psycopg_binary.libs", "redis"):
         files |= _tree(Path(sysconfig.get_path("platlib"), package), f"/app/{package}")
     return _archive(files, {"var/lib/nginx/.keep": ""})
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from threading import Lock
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import httpx2
 import msgspec
@@ -22,7 +22,6 @@ from fleetwarden.domain.errors import Conflict, FleetError, NotFound, OutcomeUnk
 
 __all__ = ["Api", "decode"]
 
-T = TypeVar("T")
 PAGE_SIZE = 500
 READ_TIMEOUT_S = 8.0
 WRITE_TIMEOUT_S = 15.0
@@ -36,7 +35,7 @@ class _PageMetadata(Fields):
     next: str = msgspec.field(name="continue", default="")
 
 
-class _Page(Fields, Generic[T]):
+class _Page[T](Fields):
     metadata: _PageMetadata
     items: list[T] | None
 
@@ -45,7 +44,7 @@ class _Status(Fields):
     message: str
 
 
-def decode(content: bytes | str | msgspec.Raw, model: type[T]) -> T:
+def decode[T](content: bytes | str | msgspec.Raw, model: type[T]) -> T:
     try:
         return msgspec.json.decode(content, type=model)
     except msgspec.DecodeError as error:
@@ -74,10 +73,10 @@ class Api:
             )
         return context
 
-    def get(self, resource: Resource[T], namespace: str, name: str) -> T:
+    def get[T](self, resource: Resource[T], namespace: str, name: str) -> T:
         return decode(self.request("GET", resource.path(namespace, name)).content, resource.model)
 
-    def list(self, resource: Resource[T], namespace: str, selector: str = "") -> tuple[list[T], str]:
+    def list[T](self, resource: Resource[T], namespace: str, selector: str = "") -> tuple[list[T], str]:
         """All items, read in pages, and the resourceVersion to watch from ("" if the resource is not installed)."""
         items: list[T] = []
         params = {"limit": str(PAGE_SIZE), **({"labelSelector": selector} if selector else {})}
@@ -94,7 +93,7 @@ class Api:
                 return items, page.metadata.resource_version
             params["continue"] = page.metadata.next
 
-    def not_installed(self, resource: Resource[T], error: Refused) -> bool:
+    def not_installed[T](self, resource: Resource[T], error: Refused) -> bool:
         """Whether a request failed because the cluster lacks a custom resource.
 
         RBAC answers 403 before the server would answer 404.  API discovery, which every user may read, tells which.
@@ -116,7 +115,7 @@ class Api:
         finally:
             response.close()
 
-    def patch(
+    def patch[T](
         self, resource: Resource[T], namespace: str, name: str, patch: Mapping[str, Any], *, dry_run: bool = False
     ) -> T:
         response = self.request(

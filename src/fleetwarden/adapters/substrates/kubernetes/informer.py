@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from threading import Event, Lock, Thread
-from typing import Generic, TypeVar
 
 import httpx2
 import msgspec
@@ -28,7 +27,6 @@ from fleetwarden.domain.errors import FleetError, Retryable, Throttled
 __all__ = ["Informer"]
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T", bound=Object)
 WATCH_S = 300
 SILENCE_S = 75.0
 SHORTEST_S = 5.0  # a watch that ends sooner has failed
@@ -42,7 +40,7 @@ class _WatchEvent(Fields):
     object: msgspec.Raw
 
 
-class Informer(Generic[T]):
+class Informer[T: Object]:
     """Runs on its own thread, which calls `on_update` with the old and new state of each modified object."""
 
     def __init__(self, api: Api, resource: Resource[T], namespace: str, on_update: Callable[[T, T], None]) -> None:

@@ -115,7 +115,7 @@ class Context:
                 "client-certificate-data": base64.b64encode(status["clientCertificateData"].encode()).decode(),
                 "client-key-data": base64.b64encode(status["clientKeyData"].encode()).decode(),
             }
-        except (ValueError, LookupError, TypeError, AttributeError):
+        except ValueError, LookupError, TypeError, AttributeError:
             raise ValueError(f"its credential plugin {plugin['command']} printed no valid ExecCredential") from None
 
 

@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -563,11 +563,8 @@ class PodMetrics(Object):
     containers: tuple[_ContainerMetrics, ...] = ()
 
 
-T = TypeVar("T")
-
-
 @dataclass(frozen=True)
-class Resource(Generic[T]):
+class Resource[T]:
     """An API collection, and the type that its items are decoded to."""
 
     kind: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Mapping
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.informer import Informer
@@ -26,7 +26,6 @@ from fleetwarden.domain.fleet import Service
 
 __all__ = ["CachedReader", "Clusters", "Reader"]
 
-T = TypeVar("T", bound=Object)
 _RELATED: tuple[Resource[Any], ...] = (PODS, BUDGETS, *SCALERS.values())
 NAMESPACES_MAX = 8  # with more, one cluster-wide watch per resource is used if RBAC allows it
 
@@ -37,7 +36,7 @@ class Reader:
     def __init__(self, api: Api) -> None:
         self.api = api
 
-    def find(
+    def find[T: Object](
         self,
         resource: Resource[T],
         namespace: str,
@@ -127,7 +126,7 @@ class CachedReader(Reader):
         for informer in informers:
             informer.attempted.wait(max(0.0, deadline - time.monotonic()))
 
-    def _informer(self, resource: Resource[T], namespace: str) -> Informer[T] | None:
+    def _informer[T: Object](self, resource: Resource[T], namespace: str) -> Informer[T] | None:
         if (own := self._informers.get((resource.kind, namespace))) is not None:
             return own
         wide = self._informers.get((resource.kind, ""))
@@ -138,7 +137,7 @@ class CachedReader(Reader):
         if lost and (service := self._services.get((new.metadata.namespace, *new.index))):
             self._on_change(service)
 
-    def find(
+    def find[T: Object](
         self,
         resource: Resource[T],
         namespace: str,

@@ -49,7 +49,7 @@ class RunningImages:
             try:
                 info = api.request("GET", f"/api/v1/nodes/{key[1]}").json()["status"]["nodeInfo"]
                 known = f"{info['operatingSystem']}/{info['architecture']}"
-            except (FleetError, KeyError):
+            except FleetError, KeyError:
                 known = ""
             self._nodes[key] = known
         assumed = selector.get("kubernetes.io/arch") or architecture(platform.machine())

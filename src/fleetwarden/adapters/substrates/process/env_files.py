@@ -49,7 +49,7 @@ def _read(source: EnvFileSource) -> dict[str, str] | None:
     """None if a file is unreadable or invalid, which the configuration reports."""
     try:
         files = _mapping((located(path, path, 0), _assignments(path)) for path in source.paths)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     findings = Findings()
     variables = read_env_file(findings, files)

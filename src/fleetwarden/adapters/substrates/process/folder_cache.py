@@ -15,21 +15,19 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock
-from typing import Generic, TypeVar
 
 import structlog
 
 __all__ = ["FolderCache"]
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CHANGES = 0xFC6  # IN_MODIFY, IN_ATTRIB, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE, IN_DELETE, IN_DELETE_SELF, IN_MOVE_SELF
 _EVENT = struct.Struct("iIII")  # watch, mask, cookie, and the length of the name that follows
 _OVERFLOW = -1  # the watch of the event that reports lost events
 
 
-class FolderCache(Generic[T]):
+class FolderCache[T]:
     """Caches `read(name)` until `root / name` changes, if the value is `cacheable`. Thread-safe."""
 
     def __init__(self, root: Path, read: Callable[[str], T], cacheable: Callable[[T], bool]) -> None:

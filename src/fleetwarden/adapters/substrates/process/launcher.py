@@ -173,5 +173,5 @@ def _holder(port: int) -> str | None:
     """Describe the port's listener, if it can be determined. Otherwise the new process detects any conflict."""
     try:
         return port_holder(port)
-    except (OSError, psutil.Error):
+    except OSError, psutil.Error:
         return None

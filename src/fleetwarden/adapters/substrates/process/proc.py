@@ -184,7 +184,7 @@ def _read(path: str) -> bytes:
             return b"".join(parts)
         finally:
             os.close(descriptor)
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return b""
     except OSError as error:
         raise Retryable(f"{path} cannot be read: {error.strerror}", code="kernel_unreadable") from error

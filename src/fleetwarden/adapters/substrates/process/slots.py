@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
 from pathlib import Path
 from threading import Lock
-from typing import TypeVar
 
 import msgspec
 
@@ -48,7 +47,6 @@ _SPARE = ".spare.json"
 _HELD_S = 10.0  # writing a few small files takes milliseconds
 _HELD_STEP_S = 0.005
 _LOCKS = 64  # striped by service, so that one service's fsync does not delay the others
-R = TypeVar("R", bound="SlotRecord | Emptied | Revisions")
 
 
 class SlotState(StrEnum):
@@ -296,7 +294,7 @@ def _replace(path: Path, body: bytes) -> None:
         file.write(body)
 
 
-def _decode(path: Path, kind: type[R]) -> R | Unreadable | None:
+def _decode[R: "SlotRecord | Emptied | Revisions"](path: Path, kind: type[R]) -> R | Unreadable | None:
     """The record in `path`; None if there is no such file (any more)."""
     try:
         body = path.read_bytes()

@@ -74,7 +74,7 @@ class Providers:
 
         try:
             return self._cipher(spec, purpose).decrypt(encrypted + "=" * (-len(encrypted) % 4))
-        except (InvalidToken, ValueError):
+        except InvalidToken, ValueError:
             return None
 
     def _cipher(self, spec: ProviderSpec, purpose: str) -> Fernet:

@@ -210,7 +210,7 @@ def recording_of(
 def zone_of(name: str | None) -> tzinfo:
     try:
         return ZoneInfo(name) if name else UTC
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise Misconfigured(f"unknown time zone {name!r}", hint="use a name such as Europe/Berlin") from None
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from fleetwarden.domain.autoscaling.tracking.columns import BIG, Reason, Words, compile_blocks, near_of
 from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, NOTHING_HIGH, NOTHING_LOW, merge_old
@@ -52,7 +52,7 @@ class TickInput:
 
 # Combined result over all signals, as in `vectorized._Recommended`: count, asked, usable, news, again, missing,
 # unasked, within, mixed.
-_Recommended: TypeAlias = tuple[int, int, bool, bool, bool, bool, bool, bool, bool]
+type _Recommended = tuple[int, int, bool, bool, bool, bool, bool, bool, bool]
 
 
 class _Peak:

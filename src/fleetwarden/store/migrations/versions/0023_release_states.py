@@ -21,7 +21,7 @@ def upgrade() -> None:
         try:
             history = json.loads(document)
             history["releases"] = [_with_states(each) for each in history.get("releases", ())]
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             continue  # a damaged row must not stop the upgrade; it is reported when it is read
         compact = json.dumps(history, separators=(",", ":"), ensure_ascii=False)
         connection.execute(update, {"service": service, "document": compact})

@@ -24,7 +24,7 @@ def upgrade() -> None:
     for service, document in connection.execute(sa.text("SELECT service, document FROM service_faults")).all():
         try:
             fault = _converted(json.loads(document))
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             continue  # a damaged row must not stop the upgrade; it is reported when it is read
         connection.execute(update, {"service": service, "document": json.dumps(fault, ensure_ascii=False)})
 

@@ -48,7 +48,7 @@ def _take_from_histories() -> dict[str, Json]:
                 moved = {name: release.pop(name) for name in _MOVED if name in release}
                 if moved.get("members") or moved.get("catches_up"):
                     _add(records, service, release, moved)
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             continue  # a damaged row must not stop the upgrade; it is reported when it is read
         bind.execute(update, {"service": service, "document": _compact(history)})
     return records

@@ -138,7 +138,7 @@ def _rewrite(table: str, key: str, column: str, where: str, like: str, change: C
     for name, document in _run(f"SELECT {key}, {column} FROM {table} WHERE {where}", like=like):  # noqa: S608 - constants
         try:
             change(value := json.loads(document))
-        except (ValueError, TypeError, AttributeError, KeyError):
+        except ValueError, TypeError, AttributeError, KeyError:
             continue  # a damaged row must not stop the upgrade; it is reported when it is read
         _run(f"UPDATE {table} SET {column} = :value WHERE {key} = :name", value=_json(value), name=name)  # noqa: S608 - constants
 

@@ -56,7 +56,7 @@ def _rewrite(table: str, key: str, column: str, convert: Callable[[Json], Json],
 def _converted(document: str, convert: Callable[[Json], Json]) -> str:
     try:
         return json.dumps(convert(json.loads(document)))
-    except (ValueError, TypeError, AttributeError, KeyError):
+    except ValueError, TypeError, AttributeError, KeyError:
         return document  # a damaged row must not stop the upgrade; it is reported when it is read
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 import sqlalchemy as sa
 
@@ -24,7 +24,7 @@ from fleetwarden.store.sql.statements import Statement, each_of, one_of, param
 
 __all__ = ["HISTORY_KEPT", "StoredRetention"]
 
-Condition: TypeAlias = sa.ColumnElement[bool]
+type Condition = sa.ColumnElement[bool]
 HISTORY_KEPT = 200  # versions and watch verdicts per service: as many as any controller reads
 _ARCHIVED_TO = "store.archived_to"  # the last archived position
 _CLIENT_KEY_LENGTH = 64  # a client's key is stored as a SHA-256 digest; the key generated in its absence is shorter

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from copy import deepcopy
+from typing import Any
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.images import swarm_image
@@ -24,7 +25,7 @@ def act_on_swarm(operation: Operation, service: SwarmService) -> None:
     if kind == Kind.RESTART and "replica" in operation.params:
         _restart_task(operation, service, str(operation.params["replica"]))
         return
-    spec = deepcopy(service.spec) | {"Labels": {**service.labels, labels.ACTION: call.key}}
+    spec: dict[str, Any] = deepcopy(service.spec) | {"Labels": {**service.labels, labels.ACTION: call.key}}
     if kind == Kind.RESTART:
         spec["TaskTemplate"]["ForceUpdate"] = spec["TaskTemplate"].get("ForceUpdate", 0) + 1
         change = "a rolling restart"

@@ -49,7 +49,7 @@ def _with_folder(address: str, folder: Path, *, verify: bool) -> Connection:
 def _current_context(config: Path) -> str:
     try:
         return str(json.loads(config.read_bytes())["currentContext"] or DEFAULT_CONTEXT)
-    except (OSError, ValueError, KeyError, TypeError):  # the CLI also goes on without the file
+    except OSError, ValueError, KeyError, TypeError:  # the CLI also goes on without the file
         return DEFAULT_CONTEXT
 
 
@@ -60,7 +60,7 @@ def _of_context(store: Path, name: str) -> Connection:
         endpoint = json.loads((store / "meta" / key / "meta.json").read_bytes())["Endpoints"]["docker"]
         address, verify = str(endpoint["Host"]), not endpoint.get("SkipTLSVerify")
         files = {file.stem: str(file) for file in (store / "tls" / key / "docker").glob("*.pem")}
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         remedy = "check docker context ls, or set DOCKER_CONTEXT or DOCKER_HOST, and restart"
         return Connection(context=name, problem=f"cannot read the Docker context {name!r} in {store}; {remedy}")
     return Connection(

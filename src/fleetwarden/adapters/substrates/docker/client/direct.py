@@ -16,7 +16,7 @@ __all__ = ["DirectClient"]
 
 
 class _NamedCaAdapter(HTTPAdapter):
-    """Python 3.13 rejects a CA without a key usage, as `openssl req -x509` makes it.  Chain and name are checked."""
+    """Python rejects a CA without a key usage, as `openssl req -x509` makes it.  Chain and name are checked."""
 
     def init_poolmanager(self, *arguments: Any, **options: Any) -> None:
         context = create_urllib3_context()

@@ -85,7 +85,7 @@ class Engine:
                     raise
         return _request(client, method, path, **options)
 
-    def chunks(self, path: str, /, **query: object) -> Generator[bytes, None, None]:
+    def chunks(self, path: str, /, **query: object) -> Generator[bytes]:
         """Stream a body of any size."""
         with (
             self._client() as client,

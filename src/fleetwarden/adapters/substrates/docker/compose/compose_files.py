@@ -184,7 +184,7 @@ class ComposeFiles:
         service = container.labels.get(f"{COMPOSE}service", "")
         try:
             project = json.loads(self._run_for(container, service, None, until, ("config", "--format", "json")))
-        except (_Unresolved, ValueError):
+        except _Unresolved, ValueError:
             return None
         return project if isinstance(project, dict) and isinstance(project.get("services"), dict) else None
 
@@ -248,7 +248,7 @@ class ComposeFiles:
             return _with_jobs(_declared(project, service, overlay, problem), self._whole(container) or project, name)
         except _Unresolved as error:
             return Declared(problem=str(error))
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             return Declared(problem=_UNREADABLE)
 
     def _whole(self, container: Container) -> Mapping[str, Any] | None:
@@ -416,7 +416,7 @@ def _unreadable(file: str, labels: Mapping[str, str]) -> str:
         os.close(os.open(file, os.O_RDONLY | os.O_NONBLOCK))
     except PermissionError:
         return f"user {os.geteuid()} may not read {file}"
-    except (OSError, ValueError):
+    except OSError, ValueError:
         folder = Path(labels.get(f"{COMPOSE}project.working_dir") or file)
         folder = folder if folder in Path(file).parents else Path(file).parent
         if own_container_id():
@@ -430,7 +430,7 @@ def _unreadable(file: str, labels: Mapping[str, str]) -> str:
 def _exists(file: str) -> bool:
     try:
         return Path(file).is_file()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

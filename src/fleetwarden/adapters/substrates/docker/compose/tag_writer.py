@@ -304,7 +304,7 @@ def _copy_attributes(file: str, descriptor: int) -> None:
     try:
         wanted = {name: os.getxattr(file, name) for name in os.listxattr(file)}
         inherited = {name: os.getxattr(descriptor, name) for name in os.listxattr(descriptor)}
-    except (OSError, AttributeError):  # this file system or platform has none
+    except OSError, AttributeError:  # this file system or platform has none
         return
     for name in inherited.keys() - wanted.keys():
         os.removexattr(descriptor, name)

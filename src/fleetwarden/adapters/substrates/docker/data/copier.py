@@ -43,7 +43,7 @@ __all__ = [
 
 IsMember = Callable[[Container], bool]  # whether a container stops with the service
 ROOT = "/fleetwarden"
-NO_PYTHON = "the copier cannot run on this engine: name an image with Python 3.11 or newer in rollout.snapshot.image"
+NO_PYTHON = "the copier cannot run on this engine: name an image with Python 3.15 or newer in rollout.snapshot.image"
 _FAILURES = {facts.NO_SOURCE: Failed.NO_SOURCE, facts.UNTOUCHED: Failed.UNTOUCHED, facts.DIFFERS: Failed.DIFFERS}
 _KILLED = (137, 143, 255)  # the last one after a power cut
 _NOT_EXECUTABLE = (126, 127)

@@ -124,5 +124,5 @@ def walk(entry: Entry, scope: Scope, path: str = "") -> Iterator[tuple[str, Entr
             with entry.opened() as folder:
                 for name in scope.names(path, folder):
                     yield from walk(Entry(folder, name), scope, joined(path, name))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return

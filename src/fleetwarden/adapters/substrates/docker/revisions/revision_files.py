@@ -10,7 +10,6 @@ import shutil
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import structlog
@@ -24,7 +23,6 @@ from fleetwarden.ports.system import Clock
 __all__ = ["FOLDER", "RENEW_S", "RevisionFiles", "remove_expired"]
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 FOLDER = "revisions"
 RENEW_S = 3_600.0
 EXPIRES_AFTER: Micros = 7 * 86_400 * SECOND  # `docker compose down` may be followed by a bad `up`
@@ -43,7 +41,7 @@ class RevisionFiles:
         self._renewed_at: dict[str, Micros] = {}  # by selector
         self._unwritable: set[str] = set()
 
-    def read(self, selector: str, kind: type[T]) -> list[T]:
+    def read[T](self, selector: str, kind: type[T]) -> list[T]:
         """The readable files of a workload, the last one written first."""
         found = []
         for path in _latest_first(self._folder(selector)) if self._state_file else ():
@@ -55,7 +53,7 @@ class RevisionFiles:
                 error = "its checksum is wrong"
             except OSError as cause:
                 error = str(cause.strerror)
-            except (ValueError, msgspec.DecodeError):  # the message may quote a secret
+            except ValueError, msgspec.DecodeError:  # the message may quote a secret
                 error = "it is truncated or has another format"
             log.warning(
                 "ignoring a damaged revision file; a rollback cannot restore that configuration unless it runs again",

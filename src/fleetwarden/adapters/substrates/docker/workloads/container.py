@@ -359,7 +359,7 @@ def deployed_as(found: Mapping[str, str], image: str) -> str:
     """The reference under which the plane deployed this image id or digest, or ""."""
     try:
         return str(json.loads(found[labels.VERSIONS])[image])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return ""
 
 

@@ -105,5 +105,5 @@ def exist_here(paths: Sequence[str]) -> bool:
 def _run(command: Sequence[str]) -> bytes:
     try:
         return subprocess.run(command, capture_output=True, timeout=_TIMEOUT_S, env={}, check=False).stdout  # noqa: S603
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return b""

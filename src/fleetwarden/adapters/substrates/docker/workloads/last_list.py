@@ -6,16 +6,13 @@ from collections.abc import Sequence
 from itertools import count
 from threading import Lock
 from time import monotonic
-from typing import Generic, TypeVar
 
 from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S
 
 __all__ = ["LastList"]
 
-Entry = TypeVar("Entry")
 
-
-class LastList(Generic[Entry]):
+class LastList[Entry]:
     """Thread-safe. Requests and changes get numbers from one sequence, since a container may change during a list."""
 
     def __init__(self) -> None:
