@@ -21,8 +21,8 @@ _LIST_MODULES = """
 import sys
 for name in sys.argv[1:]:
     __import__(name)
-modules = list(sys.modules.values())
-print(*filter(None, (getattr(each, key, None) for each in modules for key in ("__file__", "__cached__"))), sep="\\n")
+for module in list(sys.modules.values()):
+    print(getattr(module, "__file__", ""), getattr(module.__spec__, "cached", None) or "", sep="\\n")
 """
 _LIBRARY = re.compile(r"(/\S+) \(0x")
 
