@@ -1,4 +1,4 @@
-# A plane on PostgreSQL behind a proxy that terminates TLS.  Before the first start: docs/how-to/run-in-containers.md
+# A plane on PostgreSQL behind a proxy that terminates TLS.  Before the first start: docs/how-to/install.md
 name: fleetwarden
 
 services:

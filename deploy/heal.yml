@@ -1,4 +1,4 @@
-# A plane that heals the containers of this host.  Before the first start: docs/how-to/run-in-containers.md
+# A plane that heals the containers of this host.  Before the first start: docs/how-to/install.md
 name: fleetwarden-heal
 
 x-hardened: &hardened

@@ -16,26 +16,17 @@ ROOT = Path(__file__).resolve().parents[1]
 SITE = ROOT / "build" / "site"
 PROJECT = {"Changelog": "CHANGELOG.md", "Contributing": "CONTRIBUTING.md", "Security": "SECURITY.md"}
 LINKED = ("LICENSE", "compose.yml", "deploy", "examples", "schemas")  # by pages, with their paths in the repository
-SECTIONS = {
-    "Tutorial": "tutorial",
-    "How-to guides": "how-to",
-    "Reference": "reference",
-    "Explanation": "explanation",
-    "Decision records": "decisions",
-}
-
-
-def section(folder: str) -> list[dict[str, str]]:
-    """The pages of a folder of docs/, as its README lists them."""
-    index = (ROOT / "docs" / folder / "README.md").read_text(encoding="utf-8")
-    pages = {page: title for title, page in re.findall(r"\[([^]]+)\]\(([\w.-]+\.md)\)", index)}
-    return [{title: f"docs/{folder}/{page}"} for page, title in ({"README.md": "Overview"} | pages).items()]
 
 
 def navigation() -> list[object]:
-    start = [{"Where to start": "docs/README.md"}, {"Glossary": "docs/glossary.md"}, {"Claims": "docs/claims.md"}]
-    sections = [{title: section(folder)} for title, folder in SECTIONS.items()]
-    return [{"Home": "README.md"}, *start, *sections, {"Project": [{title: page} for title, page in PROJECT.items()]}]
+    """The parts and their pages, as the index lists them."""
+    _, contents = (ROOT / "docs/README.md").read_text(encoding="utf-8").split("## All pages")
+    parts = [
+        {part: [{title: f"docs/{page}"} for title, page in re.findall(r"\[([^]]+)\]\(([\w/-]+\.md)\)", links)]}
+        for part, links in re.findall(r"^### (.*)\n([^#]*)", contents, re.MULTILINE)
+    ]
+    project = [{title: page} for title, page in PROJECT.items()]
+    return [{"Home": "README.md"}, {"Manual": "docs/README.md"}, *parts, {"Project": project}]
 
 
 def indent_steps(text: str) -> str:

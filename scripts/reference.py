@@ -152,7 +152,7 @@ def pages() -> Iterator[tuple[Path, str]]:
         ("cli.md", commands()),
         ("http.md", routes()),
         ("settings.md", settings()),
-        ("blocks.md", causes()),
+        ("../how-to/troubleshoot.md", causes()),
     ):
         path = REFERENCE / name
         introduction, _ = path.read_text(encoding="utf-8").split(MARKER)

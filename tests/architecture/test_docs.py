@@ -14,6 +14,7 @@ import pytest
 import typer
 
 from tests.architecture.test_style import PACKAGE, ROOT, modules, parsed
+from tests.manual_parts import anchor_of
 
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "SECURITY.md", *sorted((ROOT / "docs").rglob("*.md"))]
 LEVELS = {"IMPLEMENTED", "LAB-PROVEN", "LIVE", "1M-CERTIFIED"}
@@ -156,7 +157,7 @@ def test_every_metric_is_documented() -> None:
 def anchors(page: Path) -> set[str]:
     """The link fragments that GitHub derives from a page's headings."""
     headings = re.findall(r"^#+ (.*)$", page.read_text(encoding="utf-8"), re.MULTILINE)
-    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+    return {anchor_of(heading) for heading in headings}
 
 
 def test_links_and_their_anchors_resolve() -> None:
@@ -172,20 +173,14 @@ def test_links_and_their_anchors_resolve() -> None:
     assert broken == []
 
 
-def test_every_decision_record_is_listed_and_has_all_sections() -> None:
-    folder = ROOT / "docs" / "decisions"
-    listed = (folder / "README.md").read_text(encoding="utf-8")
-    records = sorted(folder.glob("[0-9]*.md"))
-    assert [record.name[:4] for record in records] == [f"{number:04}" for number in range(1, len(records) + 1)]
-    for record in records:
-        text = record.read_text(encoding="utf-8")
-        assert record.name in listed
-        for part in ("Status: ", "## Context", "## Decision", "## Consequences", "## Turned down"):
-            assert part in text, f"{record.name} lacks {part}"
+def test_the_index_lists_every_page() -> None:
+    index = ROOT / "docs/README.md"
+    listed = {index.parent / link for link in re.findall(r"\]\(([\w/-]+\.md)", index.read_text(encoding="utf-8"))}
+    assert set(index.parent.rglob("*.md")) - listed == {index}
 
 
 def test_every_claim_has_a_level_and_a_test() -> None:
-    table = (ROOT / "docs" / "claims.md").read_text(encoding="utf-8").split("| Claim |")[1]
+    table = (ROOT / "docs/development/claims.md").read_text(encoding="utf-8").split("| Claim |")[1]
     rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in table.split("\n")[2:] if line.strip()]
     assert rows
     for claim, level, shown_by in rows:

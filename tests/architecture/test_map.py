@@ -8,7 +8,7 @@ import pytest
 from fleetwarden.domain import lifecycles
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/explanation/architecture.md").read_text()
+PAGE = (ROOT / "docs/development/architecture.md").read_text()
 
 
 @pytest.mark.parametrize("table", ["RELEASE", "COURSE", "DATA", "DIRECTION", "OLD_COPY", "FAULT"])

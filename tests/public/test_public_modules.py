@@ -20,7 +20,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 
 def listed_names():
     """Each module and name in the manual's table."""
-    table = (DOCS / "how-to/extend-in-python.md").read_text().partition("\n## Public names\n")[2]
+    table = (DOCS / "how-to/extend-in-python.md").read_text().partition("\n### Public names\n")[2]
     rows = (re.findall(r"`([\w.]+)`", line) for line in table.splitlines() if line.startswith("| `"))
     return [(module, name) for module, *names in rows for name in names]
 

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 import pytest
 
 from tests.acceptance.cli.test_examples import bring
 from tests.acceptance.cli.world import Ran, World, eventually
-
-ROOT = Path(__file__).resolve().parents[3]
+from tests.manual_parts import ROOT, Part
 
 
 def configure(world: World, page: str) -> None:
     """Write the files that a how-to page shows: indented blocks that begin with the file's name in a comment."""
-    text = (ROOT / "docs" / "how-to" / page).read_text(encoding="utf-8")
+    text = Part(f"docs/how-to/{page}").read_text()
     found = re.findall(r"^( +)# (\S+)\n((?:\1.*\n)+)", text, re.MULTILINE)
     files = {name: "".join(line[len(indent) :] for line in body.splitlines(True)) for indent, name, body in found}
     assert {"fleet.yml", "policy.yml"} <= set(files), page
@@ -41,7 +39,7 @@ def as_(world: World, secret: str, *words: str) -> Ran:
 
 @pytest.mark.deep
 def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
-    configure(world, "one-person-fleet.md")
+    configure(world, "write-a-policy.md#run-a-fleet-alone")
     assert world.run("policy", "check").code == 0
     world.up()
     eventually(lambda: world.ask("/services/hello")["status"] == "up")
@@ -104,10 +102,10 @@ def test_two_teams_each_answer_for_their_own(world: World) -> None:
 
 @pytest.mark.deep
 def test_the_page_about_two_teams_configures_them(world: World) -> None:
-    configure(world, "two-teams.md")
+    configure(world, "tokens.md#set-up-teams-and-approvers")
     assert world.run("policy", "check").code == 0
     world.up()
-    text = (ROOT / "docs" / "how-to" / "two-teams.md").read_text(encoding="utf-8")
+    text = Part("docs/how-to/tokens.md#set-up-teams-and-approvers").read_text()
     people = tokens(world, text)
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 2)
     assert as_(world, people["web-lead"], "action", "propose", "restart", "db", "--reason", "x").code == 1

@@ -15,9 +15,10 @@ from tests.acceptance.containers.base_images import load_base_images
 from tests.acceptance.manual.transcripts import transcript
 from tests.architecture.test_deploy import base_images, compose, unit
 from tests.docker_rig import NEXT_IMAGE, ROOT, TOOLS, code_blocks
+from tests.manual_parts import Part
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("debootstrap"), pytest.mark.deep]
-BUILD, HEAL, FULL = code_blocks(ROOT / "docs/how-to/run-in-containers.md")
+BUILD, HEAL, FULL = code_blocks(Part("docs/how-to/install.md#run-in-containers"))
 PYTHON = base_images()["PYTHON"]
 STAND_INS = {
     "proxy": "ENV XDG_CONFIG_HOME=/config XDG_DATA_HOME=/data\nCMD exec caddy run --config /etc/caddy/Caddyfile",
@@ -123,7 +124,7 @@ def test_make_dist_builds_an_image_and_a_chart_of_one_version(rig, tmp_path, kub
 
 def test_the_systemd_recipe_starts_a_plane_that_commands_can_find(rig):
     """No systemd runs here: the unit's command is started with its user, folders and environment."""
-    install = code_blocks(ROOT / "docs/how-to/run-under-systemd.md")[0]
+    install = code_blocks(Part("docs/how-to/install.md#run-under-systemd"))[0]
     service = {key: " ".join(values) for key, values in unit().items()}
     start = """install -d -o {User} -m {StateDirectoryMode} /var/lib/{StateDirectory}; cd {WorkingDirectory}
         runuser -u {User} -- env {Environment} {ExecStart} >/journal 2>&1 &
@@ -139,6 +140,6 @@ def test_the_systemd_recipe_starts_a_plane_that_commands_can_find(rig):
 
     rig.docker("exec", host, "bash", "-ec", prepare)
     shell("\n".join([*install[:-1], start]))
-    with transcript("docs/how-to/run-under-systemd.md", shell) as page:
+    with transcript("docs/how-to/install.md#run-under-systemd", shell) as page:
         page.run()
     assert "fw_" not in shell("cat /journal").out

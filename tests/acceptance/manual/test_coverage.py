@@ -4,24 +4,26 @@ import re
 
 import pytest
 
-from tests.acceptance.manual.transcripts import ROOT, Step, steps_of
+from tests.acceptance.manual.transcripts import Step, steps_of
+from tests.manual_parts import ROOT, Part
 
 pytestmark = pytest.mark.smoke
-HOW_TOS = ROOT / "docs/how-to"
-QUOTES_MESSAGES = "why-is-it-waiting"  # tests/architecture/test_help_entries.py checks its quotes
+QUOTES_MESSAGES = "docs/how-to/why-is-it-waiting.md"  # tests/architecture/test_help_entries.py checks its quotes
 
 
 def test_every_how_to_on_a_path_shows_output():
-    rows = [line for line in (ROOT / "docs/README.md").read_text().splitlines() if line.startswith("|")]
-    names = set(re.findall(r"how-to/([\w-]+)\.md", "\n".join(rows))) - {QUOTES_MESSAGES}
-    assert names
-    assert [name for name in names if not any(step.shown for step in steps_of(HOW_TOS / f"{name}.md"))] == []
+    paths = Part("docs/README.md#where-to-start").read_text()
+    links = {f"docs/{link}" for link in re.findall(r"how-to/[\w-]+\.md(?:#[\w-]+)?", paths)} - {QUOTES_MESSAGES}
+    assert links
+    assert [link for link in links if not any(step.shown for step in steps_of(Part(link)))] == []
 
 
-def test_every_how_to_with_a_transcript_has_a_test():
+def test_every_transcript_of_a_how_to_has_a_test():
     tests = "".join(file.read_text() for file in (ROOT / "tests/acceptance").rglob("test_*.py"))
-    played = set(re.findall(r'(?:how_to\("|transcript\("docs/how-to/)([\w-]+)', tests))
-    assert {page.stem for page in HOW_TOS.glob("*.md") if steps_of(page)} == played
+    links = set(re.findall(r'(?:how_to\("|transcript\("docs/how-to/)([\w.#-]+)', tests))
+    played = [step for link in links for step in steps_of(Part(f"docs/how-to/{link}"))]
+    shown = [step for page in (ROOT / "docs/how-to").glob("*.md") for step in steps_of(page)]
+    assert sorted(shown) == sorted(played)
 
 
 def test_a_changed_word_is_drift_and_a_changed_time_or_id_is_not():

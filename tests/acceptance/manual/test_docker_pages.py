@@ -14,7 +14,8 @@ from tests.acceptance.cli.world import Ran, eventually
 from tests.acceptance.containers.base_images import load_base_images
 from tests.acceptance.containers.test_one_container import Host
 from tests.acceptance.containers.test_snapshots import HEALTH
-from tests.acceptance.manual.transcripts import ROOT, UPDATING, transcript
+from tests.acceptance.manual.transcripts import UPDATING, transcript
+from tests.manual_parts import ROOT
 from tests.ntfy import ntfy  # noqa: F401 (a fixture)
 from tests.registries import login_file, real_registry
 

@@ -10,8 +10,9 @@ import pytest
 
 from tests.acceptance.cli.test_teams import configure
 from tests.acceptance.cli.world import AUTO, SETTINGS, eventually
-from tests.acceptance.manual.transcripts import ROOT, transcript
+from tests.acceptance.manual.transcripts import transcript
 from tests.identity_providers.mock import SECRET, mock_provider
+from tests.manual_parts import ROOT
 from tests.ntfy import ntfy  # noqa: F401 (a fixture)
 from tests.prometheus import exporter, prometheus  # noqa: F401 (a fixture)
 
@@ -27,8 +28,8 @@ from custom_plane import Actuator as PortalActuator, Notifier as PagerNotifier, 
 """
 
 
-def how_to(name, world, local=None):
-    return transcript(f"docs/how-to/{name}.md", world.shell, local)
+def how_to(link, world, local=None):
+    return transcript(f"docs/how-to/{link}", world.shell, local)
 
 
 def declare(world, *names):
@@ -52,14 +53,14 @@ def await_approval(world):
 
 def test_write_a_policy(world):
     declare(world, "web-1", "db-1")
-    with how_to("write-a-policy", world) as page:
+    with how_to("write-a-policy.md#write-a-policy", world) as page:
         world.write("policy.yml", page.block("rules:"))
         page.run()
 
 
 @pytest.mark.needs("ntfy")
 def test_send_notifications(world, ntfy):  # noqa: F811
-    with how_to("send-notifications", world, {"ntfys://ntfy.example.org/oncall": ntfy.url("oncall")}) as page:
+    with how_to("send-notifications.md", world, {"ntfys://ntfy.example.org/oncall": ntfy.url("oncall")}) as page:
         page.run("oncall.url")
         world.write("notify.yml", page.block("targets:"))
         world.up()
@@ -68,7 +69,7 @@ def test_send_notifications(world, ntfy):  # noqa: F811
 
 
 def test_from_dry_run_to_live(world):
-    with how_to("from-dry-run-to-live", world) as page:
+    with how_to("write-a-policy.md#move-from-dry-run-to-live", world) as page:
         registry = f"version: 1\n{page.block('groups:')}    {SLEEPS}\n"
         world.write("fleet.yml", registry)
         world.up()
@@ -85,7 +86,7 @@ def test_scale_on_load(world, exporter, tmp_path_factory):  # noqa: F811
     exporter.values = {("jobs_waiting", "shop"): 450}
     with (
         prometheus(tmp_path_factory.mktemp("prometheus"), exporter.port) as address,
-        how_to("scale-on-load", world, {"http://127.0.0.1:9090": address}) as page,
+        how_to("scale-on-load.md", world, {"http://127.0.0.1:9090": address}) as page,
     ):
         world.write("shop.py", "import time; time.sleep(1000)")
         world.write("signals.yml", page.block("sources:"))
@@ -100,7 +101,7 @@ def test_scale_on_load(world, exporter, tmp_path_factory):  # noqa: F811
 def test_deploy_and_roll_back(world):
     world.write("shop.py", "import time; time.sleep(1000)")
     world.write("policy.yml", requiring_approval("deploy_service"))
-    with how_to("deploy-and-roll-back", world) as page:
+    with how_to("deploy-and-roll-back.md", world) as page:
         registry = f"version: 1\nservices:\n{page.block('name: shop')}  watch: {{window_s: 5, poll_s: 1, grace_s: 1}}\n"
         world.write("fleet.yml", registry.replace('"1.1"', '"1.0"'))
         start(world, "shop")
@@ -119,7 +120,7 @@ def test_use_the_console(world):
     os.kill(world.pids("shop")[0], signal.SIGKILL)
     await_approval(world)
     eventually(lambda: world.ask("/incidents")["items"])
-    with how_to("use-the-console", world) as page:
+    with how_to("use-the-console.md", world) as page:
         page.run()
     eventually(lambda: world.pids("shop"))
 
@@ -132,7 +133,7 @@ def test_troubleshoot(world):
     (world.config / "shop.conf").unlink()
     os.kill(world.pids("shop")[0], signal.SIGKILL)
     eventually(lambda: "backing off" in world.run("explain", "shop").out)
-    with how_to("troubleshoot", world) as page:
+    with how_to("troubleshoot.md#troubleshoot-a-service", world) as page:
         page.run("logs")
         world.write("shop.conf", "")
         page.run()
@@ -141,7 +142,7 @@ def test_troubleshoot(world):
 
 def test_freeze(world):
     start(world, "web", "worker")
-    with how_to("freeze", world) as page:
+    with how_to("freeze.md", world) as page:
         page.run()
 
 
@@ -152,7 +153,7 @@ def test_storms(world):
     assert world.run("freeze", "on", "--reason", "keep the services down").code == 0
     for name in names[:3]:
         os.kill(world.pids(name)[0], signal.SIGKILL)
-    with how_to("storms", world) as page:
+    with how_to("troubleshoot.md#failure-storms", world) as page:
         page.run()
 
 
@@ -160,23 +161,23 @@ def test_storms(world):
 def test_postgresql(world, postgresql):
     start(world, "web", "worker")
     local = {"postgresql://fleetwarden:PASSWORD@db.example/fleetwarden": postgresql.url(postgresql.empty_database())}
-    with how_to("postgresql", world, local) as page:
+    with how_to("postgresql.md", world, local) as page:
         page.run("FLEET_STORE_URL_FILE")
         plane = world.up()
         page.shows("fleetwarden up", lambda: plane.text)
 
 
 def test_two_teams(world):
-    configure(world, "two-teams.md")
+    configure(world, "tokens.md#set-up-teams-and-approvers")
     start(world, "shop", "db")
-    with how_to("two-teams", world) as page:
+    with how_to("tokens.md#set-up-teams-and-approvers", world) as page:
         page.run()
 
 
 def test_single_sign_on(world):
     with (
         mock_provider() as provider,
-        how_to("single-sign-on", world, {"https://login.example.com/realms/ops": provider.url}) as page,
+        how_to("single-sign-on.md", world, {"https://login.example.com/realms/ops": provider.url}) as page,
     ):
         world.write("sso.yml", page.block("provider:"))
         world.write(
@@ -189,14 +190,14 @@ def test_single_sign_on(world):
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 def test_monitor_the_plane(world):
     plane = start(world, "web", "worker")
-    with how_to("monitor-the-plane", world, {"http://127.0.0.1:8800": plane.url}) as page:
+    with how_to("monitor-the-plane.md", world, {"http://127.0.0.1:8800": plane.url}) as page:
         page.run()
 
 
 def test_back_up_and_restore(world):
     start(world, "web", "worker")
     (world.folder / "safe").mkdir()
-    with how_to("back-up-and-restore", world, {"/backups/fleet-": "safe/fleet-"}) as page:
+    with how_to("back-up-and-restore.md", world, {"/backups/fleet-": "safe/fleet-"}) as page:
         page.run("db restore")
         plane = world.up()
         page.shows("fleetwarden up", lambda: plane.text)
@@ -209,7 +210,7 @@ def test_extend_in_python(world):
     (world.folder / "web.count").write_text("2")
     world.write("fleet.yml", "version: 1\nservices: [{name: web}]\n")
     world.write(".env", SETTINGS.replace("FLEET_ACTUATOR=process\n", ""))
-    with how_to("extend-in-python", world) as page:
+    with how_to("extend-in-python.md#custom-components-and-plug-ins", world) as page:
         (world.folder / "my_plane.py").write_text(page.block("# my_plane.py"))
         plane = world.start([sys.executable, "my_plane.py", "up", "--config", "fleet"], until="Console ")
         page.shows("my_plane.py up", lambda: plane.text)
@@ -218,5 +219,5 @@ def test_extend_in_python(world):
 @pytest.mark.deep
 def test_add_a_substrate(world):
     local = {".venv/bin/python -m pytest": f"cd {ROOT} && {Path(sys.executable)} -m pytest -p no:cacheprovider"}
-    with how_to("add-a-substrate", world, local) as page:
+    with how_to("extend-in-python.md#add-a-substrate", world, local) as page:
         page.run()

@@ -28,8 +28,8 @@ def wait_as_a_reader(world, command, service):
     ("path", "example", "service"),
     [
         ("README.md", "01-quickstart", "web"),
-        pytest.param("docs/tutorial/01-restarts-and-autoscaling.md", "01-quickstart", "web", marks=pytest.mark.deep),
-        ("docs/tutorial/02-approvals.md", "02-approvals", "hello"),
+        pytest.param("docs/tutorial.md#restarts-and-autoscaling", "01-quickstart", "web", marks=pytest.mark.deep),
+        ("docs/tutorial.md#approvals", "02-approvals", "hello"),
     ],
 )
 def test_the_documented_commands_print_what_the_page_shows(world, path, example, service):

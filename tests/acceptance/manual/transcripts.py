@@ -8,10 +8,10 @@ import re
 import textwrap
 import time
 from contextlib import contextmanager
-from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parents[3]
+from tests.manual_parts import Part
+
 UPDATING = os.environ.get("FLEETWARDEN_TRANSCRIPTS") == "update"
 PATIENCE_S = 10 if UPDATING else 90
 
@@ -53,7 +53,7 @@ def _steady(line):
 
 
 def steps_of(page):
-    matches = _STEP.finditer(page.read_text(encoding="utf-8"))
+    matches = _STEP.finditer(page.read_text())
     return [Step(match["command"], textwrap.dedent(match["shown"]).splitlines()) for match in matches]
 
 
@@ -70,7 +70,7 @@ class Transcript:
 
     def block(self, containing):
         """The page's first code block with this text, such as a file that the reader is to write."""
-        blocks = (fenced or indented for fenced, indented in _BLOCK.findall(self.page.read_text(encoding="utf-8")))
+        blocks = (fenced or indented for fenced, indented in _BLOCK.findall(self.page.read_text()))
         return self._localised(textwrap.dedent(next(block for block in blocks if containing in block)))
 
     def run(self, through=None, *, code=0):
@@ -109,11 +109,11 @@ class Transcript:
         self.position += 1
 
     def _write(self, output):
-        text = self.page.read_text(encoding="utf-8")
+        text = self.page.read_text()
         match = list(_STEP.finditer(text))[self.position]
         lines = [line.rstrip() for line in output.strip("\n").splitlines()]
         shown = textwrap.indent("".join(f"{line}\n" for line in lines), match["indent"])
-        self.page.write_text(text[: match.start("shown")] + shown + text[match.end("shown") :], encoding="utf-8")
+        self.page.write_text(text[: match.start("shown")] + shown + text[match.end("shown") :])
 
     def _localised(self, text):
         for documented, own in self.local.items():
@@ -128,8 +128,8 @@ class Transcript:
 
 @contextmanager
 def transcript(page, shell, local=None):
-    """A page by its path in the repository. The test fails if it leaves a step out."""
-    opened = Transcript(ROOT / page, shell, local or {})
+    """A page or a section, by its link from the repository's root. The test fails if it leaves a step out."""
+    opened = Transcript(Part(page), shell, local or {})
     assert opened.steps
     yield opened
     assert opened.remaining == []

@@ -4,7 +4,6 @@ import re
 import ssl
 import subprocess
 import textwrap
-from pathlib import Path
 
 import pytest
 
@@ -14,6 +13,7 @@ from fleetwarden.app.diagnostics.sso import examine_file, examine_issuers
 from fleetwarden.app.logs import masked
 from fleetwarden.app.settings import load_settings
 from tests.identity_providers.mock import MockProvider, mock_provider
+from tests.manual_parts import Part
 
 SETTINGS = {"FLEET_PUBLIC_URL": "https://fleet.example.com", "FLEET_OIDC_CLIENT_SECRET": "s" * 32}
 PROVIDER = "provider: {issuer: 'https://id.example.com', client_id: c%s}\ngroups: {sre: {roles: [approver]}}"
@@ -116,8 +116,8 @@ def test_the_log_masks_an_oidc_token():
 
 
 def test_the_examples_of_the_manual_are_valid(tmp_path):
-    folder = Path(__file__).parents[3] / "docs/how-to"
-    pages = (folder / "single-sign-on.md").read_text() + (folder / "sign-in-ci-jobs.md").read_text()
+    tasks = ("set-up-single-sign-on", "authenticate-ci-jobs-without-a-stored-secret")
+    pages = "".join(Part(f"docs/how-to/single-sign-on.md#{task}").read_text() for task in tasks)
     blocks = [textwrap.dedent(block) for block in re.findall(r"```yaml\n(.*?) *```", pages, re.DOTALL)]
     assert len(blocks) == 3
     assert errors(tmp_path, "".join(blocks).removeprefix("version: 1\n")) == []

@@ -1,4 +1,4 @@
-"""Each rule of the action protocol has a planted fault, as docs/explanation/simulation.md says."""
+"""Each rule of the action protocol has a planted fault, as docs/development/testing.md says."""
 
 from __future__ import annotations
 

@@ -116,7 +116,8 @@ class Settings(
     fleet_desired_state_path: Path | None = Field(
         default=None,
         alias="FLEET_DESIRED_STATE_PATH",
-        description="The [overlay](desired-state.md) for the registry. If set, the file must exist. Default: "
+        description="The [overlay](fleet-yml.md#desired-stateyml) for the registry. If set, the file "
+        "must exist. Default: "
         "`desired-state.yml` in the configuration folder, if present.",
     )
     action_policy_path: Path | None = Field(
@@ -144,7 +145,8 @@ class Settings(
         ge=7,
         le=3650,
         alias="FLEET_RETENTION_DAYS",
-        description="Days of history to keep in the store. Older ledger rows are [archived](../how-to/limit-growth.md) "
+        description="Days of history to keep in the store. Older ledger rows are "
+        "[archived](../how-to/back-up-and-restore.md#limit-growth) "
         "and other old rows deleted. Default: keep everything.",
     )
     fleet_archive_dir: Path | None = Field(
@@ -245,7 +247,7 @@ class Settings(
         ge=1,
         le=256,
         alias="FLEET_EXECUTOR_THREADS_MIN",
-        description="Size the [worker pool](../how-to/scale-out.md#worker-pools) by queue depth, from this number "
+        description="Size the [worker pool](../how-to/postgresql.md#worker-pools) by queue depth, from this number "
         "up to `FLEET_EXECUTOR_THREADS`. Default: a quarter of that with shards, and otherwise a fixed size.",
     )
     fleet_shards: int = Field(
@@ -253,7 +255,8 @@ class Settings(
         ge=1,
         le=SHARDS_MAX,
         alias="FLEET_SHARDS",
-        description="Number of [shards](../how-to/scale-out.md) that the planes on PostgreSQL divide among them. "
+        description="Number of [shards](../how-to/postgresql.md#scale-out) that the planes on PostgreSQL "
+        "divide among them. "
         "With 1, one plane leads and the others stand by.",
     )
     fence_gap_max_s: Finite = Field(
@@ -269,7 +272,8 @@ class Settings(
         ge=1,
         le=604_800,
         alias="FOREIGN_HOLD_S",
-        description="How long [drift](../how-to/override-a-service.md) is left in place for an operator to review.",
+        description="How long [drift](../how-to/freeze.md#overrides-and-drift) is left in place for an operator "
+        "to review.",
     )
     fleet_prepared_ttl_s: Finite = Field(
         default=120.0,

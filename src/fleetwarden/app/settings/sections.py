@@ -187,7 +187,8 @@ class CircuitBreakerSettings(BaseModel):
         ge=1,
         le=100_000,
         alias="FLEET_STORM_MIN",
-        description="Minimum number of unhealthy services to open the [circuit breaker](../how-to/storms.md).",
+        description="Minimum number of unhealthy services to open the "
+        "[circuit breaker](../how-to/troubleshoot.md#failure-storms).",
     )
     fleet_storm_percent: Finite = Field(
         default=30.0,
@@ -291,7 +292,7 @@ class SignOnSettings(BaseModel):
         default=None,
         alias="FLEET_OIDC_AUDIENCE",
         description="Makes the CLI in GitHub Actions authenticate with [the job's OIDC token]"
-        "(../how-to/sign-in-ci-jobs.md) for this audience, unless a token is given.",
+        "(../how-to/single-sign-on.md) for this audience, unless a token is given.",
     )
 
 

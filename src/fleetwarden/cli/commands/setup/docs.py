@@ -1,4 +1,4 @@
-"""`docs`: print a page of the reference or an entry of "Why is it waiting?", which are installed with the package."""
+"""`docs`: print a reference, a how-to guide or an entry of "Why is it waiting?" from the package."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ __all__ = ["docs"]
 def docs(
     page: Annotated[str, typer.Argument(metavar="[PAGE]", help="Page, such as fleet-yml. Default: list them.")] = "",
 ) -> None:
-    """Print a page of the reference, or the help that a message names, as Markdown."""
+    """Print a page of the manual, or the help that a message names, as Markdown."""
     package = Path(fleetwarden.__file__).parent
-    shipped = package / "data/reference"  # a wheel contains a copy of docs/reference
-    folder = shipped if shipped.is_dir() else package.parents[1] / "docs/reference"
-    pages = {file.stem: file for file in sorted(folder.glob("*.md"))}
+    manual = package / "data" if (package / "data/reference").is_dir() else package.parents[1] / "docs"
+    pages = {file.stem: file for file in sorted(manual.glob("reference/*.md"))}
+    pages |= {f"how-to/{file.stem}": file for file in sorted(manual.glob("how-to/*.md"))}
     names, name = [*pages, help_entries.PAGE], page.removesuffix(".md").replace(".", "-")
     if not page:
         typer.echo("\n".join(names))
@@ -32,4 +32,4 @@ def docs(
     elif entry := help_entries.entries().get(name):
         typer.echo(f"# {entry.title}\n\n{entry.body}")
     else:
-        raise Misconfigured(f"the reference has no page {page!r}", hint=f"pages: {', '.join(names)}")
+        raise Misconfigured(f"the manual has no page {page!r}", hint=f"pages: {', '.join(names)}")
