@@ -312,6 +312,15 @@ def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(
     assert "migrate 1" not in shop.log()
 
 
+def test_a_failed_job_is_not_called_undone_if_a_neighbour_writes_to_its_volume(world, shop):
+    shop.up()
+    manage(world, hooks=True)
+    shop.push("broken")
+    shop.ended(2)
+    wait_for(lambda: "data that its job may have changed" in world.run("incidents").out, shop.log)
+    assert "migrate broken" in shop.log()
+
+
 @pytest.mark.deep
 @pytest.mark.parametrize("pruned", [False, True])
 def test_a_job_runs_once_although_the_plane_is_killed(world, rig, shop, tmp_path, pruned):

@@ -28,6 +28,7 @@ from fleetwarden.adapters.substrates.docker.data.places import (
     within,
     writable_mounts,
 )
+from fleetwarden.adapters.substrates.docker.programs.selection import IN_USE, SHARED
 from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import CopyFacts
@@ -44,6 +45,7 @@ from fleetwarden.domain.specs.rollout import SnapshotBlock
 __all__ = ["SnapshotTasks", "is_member"]
 
 LOCATE = "locate"  # the first container of a check
+_OF_NEIGHBOURS = frozenset({"foreign", SHARED, IN_USE})  # reasons for which a path is left out
 WAYS_ON = "to update it without a copy, set rollout.snapshot: off"
 
 
@@ -95,13 +97,17 @@ class SnapshotTasks:
             data,
             runs=runs,
             paths=tuple(self._paths),
-            uncovered=data.uncovered or bool(restored and restored.changed),
+            uncovered=data.uncovered or bool(restored and restored.changed) or self._job_had_shared_data(),
             obstacle="" if self._rollout.stopped else self._obstacle(writers),
             writer=next((each.name for each in writers), ""),
             tidy=not (any(self._helpers.values()) or unused or self._facts(Task.RESTORE).locked),
             set_aside=None if restored is None or self._rollout.evidence.get(REPEATS) else restored.differing,
             caveats=() if restored is None else tuple(self._caveats(restored)),
         )
+
+    def _job_had_shared_data(self) -> bool:
+        """Whether a job has run beside data that has no copy, and whose changes cannot be told from a neighbour's."""
+        return bool(self._rollout.jobs) and not _OF_NEIGHBOURS.isdisjoint(self._facts(Task.COPY).left_out.values())
 
     def _name(self, task: str) -> str:
         return volumes.task_name(task, snapshot_id(self._key, Task.CHECK if task == LOCATE else Task(task)))
