@@ -37,6 +37,7 @@ class MockProvider:
         now = int(time.time())
         claims = {"iss": self.url, "iat": now, "exp": now + 300, **claims, **self.overrides}
         signing = {"key": self.key, "algorithm": "ES256", "headers": {"kid": self.kid}} | self.signing
+        signing["key"] = signing["key"] and jwt.Key.load(signing["key"], signing["algorithm"])
         self.issued.append(jwt.encode({name: value for name, value in claims.items() if value is not None}, **signing))
         return self.issued[-1]
 

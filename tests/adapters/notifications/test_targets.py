@@ -210,6 +210,8 @@ KEYED = [
     ("signl4://secret", "X-S4-ExternalID", ("X-S4-Status", "resolved")),
     ("pagertree://int_abcdefghijk", "id", ("event_type", "resolve")),
     ("opsimate://apikey@localhost", "id", ("status", "resolved")),
+    ("amonit://apikey@example", "alias", ("action", "resolve")),
+    ("teampager://1111111111/tpwh_secret", "dedupKey", ("status", "resolved")),
 ]
 
 

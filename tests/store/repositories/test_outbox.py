@@ -218,7 +218,8 @@ def test_a_record_cannot_finish_by_an_illegal_transition(store, came_from, to, r
             record = start(tx, record)
         if really is OutboxState.RECOVERY_PENDING:
             record = finish(tx, record, really, outcome=UNKNOWN)
-        legal = came_from is really and to in OUTBOX.moves.get(came_from, ()) and to not in ("running", "abandoned")
+        is_finish = to not in ("prepared", "running", "abandoned")
+        legal = came_from is really and to in OUTBOX.moves.get(came_from, ()) and is_finish
         if legal:
             assert finish(tx, record, to).state is to
         else:

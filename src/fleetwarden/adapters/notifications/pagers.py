@@ -1,7 +1,7 @@
 """Opens and resolves each pager's alerts under the message's key.
 
 For PagerDuty, Opsgenie and Jira Service Management, Apprise parses the URL and the request is made here: its plugins
-cannot close an alert by alias, or have no key in the older supported versions. The other plugins are given the key.
+lack some fields, or cannot close an alert by alias. The other plugins are given the key.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ PAGERDUTY: Final = {
 OPSGENIE: Final = {"us": "https://api.opsgenie.com/v2/alerts", "eu": "https://api.eu.opsgenie.com/v2/alerts"}
 JIRA: Final = dict.fromkeys(("us", "eu"), "https://api.atlassian.com/jsm/ops/integration/v2/alerts")
 # By plugin: its option for the key, and the option and value that close an alert.
-_KEYED: Final = {
+_KEYED: Final[Mapping[str, tuple[str, ...]]] = {
+    "NotifyAmonit": ("alias",),  # it closes on a notification of the type "success"
     "NotifyFireHydrant": ("dedup", "action", "resolve"),
     "NotifyGoAlert": ("dedup", "action", "close"),
     "NotifyILert": ("dedup", "action", "resolve"),
@@ -38,6 +39,7 @@ _KEYED: Final = {
     "NotifySIGNL4": ("external_id", "status", "resolved"),
     "NotifySplunk": ("entity_id", "action", "recovery"),
     "NotifySquadcast": ("dedup", "action", "resolve"),
+    "NotifyTeamPager": ("dedup", "action", "resolve"),
 }
 _KEYLESS: Final = ("NotifyBetterStack", "NotifyLFGAlarm", "NotifySpike", "NotifyXMatters")
 _SOURCE: Final = "fleetwarden"
@@ -45,13 +47,14 @@ _KEY_BYTES_MAX: Final = 255  # PagerDuty's limit; Opsgenie's is higher
 _SUMMARY_MAX: Final = 1024
 _TITLE_MAX, _DESCRIPTION_MAX = 130, 15_000
 _RESPONDERS_MAX: Final = 50
+_encode = msgspec.json.Encoder(enc_hook=str).encode  # Apprise has a subclass of str for the values of a URL
 
 
 def set_key(service: Any, message: Message) -> None:
     """Have a pager's plugin open or close the message's alert. Any other plugin stays as it is."""
     if options := _KEYED.get(type(service).__name__):
         setattr(service, options[0], _key(message))
-        if message.resolved:
+        if message.resolved and options[1:]:
             setattr(service, *options[1:])
 
 
@@ -61,10 +64,7 @@ def is_pager(service: Any) -> bool:
 
 def is_keyless(service: Any) -> bool:
     """Whether the plugin opens an alert for every message, a resolve too."""
-    name = type(service).__name__
-    if name in _KEYED:
-        return not all(hasattr(service, option) for option in _KEYED[name][:2])  # in this version of Apprise
-    return name in _KEYLESS and getattr(service, "mode", "") != "logs"
+    return type(service).__name__ in _KEYLESS and getattr(service, "mode", "") != "logs"
 
 
 def overridden_options(service: Any) -> tuple[str, ...]:
@@ -94,7 +94,7 @@ def _send_event(name: str, options: dict[str, Any], service: Any, message: Messa
         event["links"] = [{"href": link} for link in (service.click, message.link) if link]
         event["client"] = _SOURCE
     headers = {"Authorization": f"Token token={service.apikey}"}
-    post(name, PAGERDUTY[service.region_name], msgspec.json.encode(event), headers, verify=service.verify_certificate)
+    post(name, PAGERDUTY[service.region_name], _encode(event), headers, verify=service.verify_certificate)
 
 
 def _send_alert(
@@ -119,7 +119,7 @@ def _send_alert(
             "responders": service.targets[:_RESPONDERS_MAX],
             "details": {"severity": message.severity, **service.details},
         }
-    body = msgspec.json.encode({field: value for field, value in alert.items() if value})
+    body = _encode({field: value for field, value in alert.items() if value})
     post(name, url, body, {"Authorization": f"GenieKey {service.apikey}"}, verify=service.verify_certificate)
 
 
