@@ -19,7 +19,7 @@ import pytest
 from tests.conftest import postgresql, pytest_runtest_setup  # noqa: F401 - the shared server and the `needs` mark
 
 ROOT = Path(__file__).parent.parent
-PAGE = ROOT / "docs/explanation/performance.md"
+PAGE = ROOT / "benchmarks/README.md"
 OUTPUT = ROOT / ".benchmarks"
 ROWS = defaultdict(lambda: defaultdict(list))  # section -> columns -> rows
 SECONDS = defaultdict(float)  # by file, with set-up and teardown
