@@ -7,7 +7,6 @@ nothing but Python. That image is the plane's own, or one that a plane outside a
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 import sys
 import time
@@ -58,7 +57,6 @@ for name, source in json.loads(os.environ["PROGRAM"]).items():
 sys.modules["{programs.__name__}.facts"].main(module.TASKS[sys.argv[1]], json.loads(os.environ["JOB"]))
 """
 COMMAND = ("python3", "-I", "-S", "-X", "utf8", "-c", _BOOTSTRAP)  # followed by the task
-_IMPORT = re.compile(r"^ *(?:import|from) (?!fleetwarden)([\w.]+)(?: import .*)?$", re.MULTILINE)
 _importing = Lock()
 
 
@@ -85,12 +83,11 @@ def helper_image(engine: Engine) -> str:
     """Return the image in which helpers run, after importing it if need be. Raises EngineError."""
     if image := own_image(engine):
         return image
-    modules = sorted({name for each in _PROGRAMS for text in _sources(each).values() for name in _IMPORT.findall(text)})
-    tag = digest([sys.version, sys.base_prefix, modules])[-12:]
+    tag = digest([sys.version, sys.base_prefix])[-12:]
     with _importing:
         if engine.find(f"/images/{IMAGES}:{tag}/json") is None:
             try:
-                archive, libraries = interpreter_image.packed(modules)
+                archive, libraries = interpreter_image.packed()
             except (OSError, subprocess.SubprocessError) as error:
                 failure = EngineError(f"the plane cannot make an image of its Python: {error}")
                 failure.status = 501  # trying again cannot help

@@ -1,6 +1,7 @@
 """Pack the plane's own Python as the root file system of an image, so that helpers need no registry.
 
-It has only the modules that the helpers import and the libraries that those load, each at its path on this machine.
+It has the standard library and the shared libraries which that loads, each at its path on this machine. A selection of
+modules would not do, since the standard library imports many of its own only when they are used.
 """
 
 from __future__ import annotations
@@ -11,37 +12,43 @@ import re
 import subprocess
 import sys
 import tarfile
-from collections.abc import Collection
+from collections.abc import Iterator
+from importlib.util import cache_from_source
 from pathlib import Path
 
 __all__ = ["BINARY", "packed"]
 
 BINARY = "/usr/local/bin/python3"
-_LIST_MODULES = """
-import sys
-for name in sys.argv[1:]:
-    __import__(name)
-for module in list(sys.modules.values()):
-    print(getattr(module, "__file__", ""), getattr(module.__spec__, "cached", None) or "", sep="\\n")
-"""
+_MODULES = Path(os.__file__).parent.resolve()  # a version manager's link would not be in the image
+_UNUSED = re.compile(r"(site|dist)-packages|config-.*|_?test.*|_?tkinter.*|idlelib|ensurepip|pydoc_data|__pycache__")
 _LIBRARY = re.compile(r"(/\S+) \(0x")
 
 
-def packed(modules: Collection[str]) -> tuple[bytes, str]:
+def packed() -> tuple[bytes, str]:
     """Return the tar archive, and the search path of its libraries. Raises OSError or CalledProcessError."""
     python = os.path.realpath(sys.executable)
-    listed = _output(python, "-I", "-S", "-c", _LIST_MODULES, "encodings.utf_8", "encodings.ascii", *modules)
-    own = {python, os.__file__, *filter(os.path.isfile, listed.splitlines())}
+    own = {python, *_standard_library()}
     binaries = [python, *(each for each in own if each.endswith(".so"))]
     libraries = {os.path.normpath(each) for each in _LIBRARY.findall(_output("ldd", *binaries))}
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
         for path in sorted({*map(os.path.normpath, own), *libraries}):
             tar.add(path, filter=_readable)
-        tar.addfile(_member(str(Path(os.__file__).with_name("lib-dynload")), tarfile.DIRTYPE))  # Python looks for it
+        tar.addfile(_member(str(_MODULES / "lib-dynload"), tarfile.DIRTYPE))  # Python looks for it
         if python != BINARY:
             tar.addfile(_member(BINARY, tarfile.SYMTYPE, python))
     return archive.getvalue(), ":".join(sorted({str(Path(each).parent) for each in libraries}))
+
+
+def _standard_library() -> Iterator[str]:
+    """Yield the files of its modules, with their compiled forms."""
+    for folder, folders, names in os.walk(_MODULES):
+        folders[:] = [each for each in folders if not _UNUSED.fullmatch(each)]
+        for path in (f"{folder}/{name}" for name in names if not _UNUSED.fullmatch(name)):
+            if path.endswith(".so"):
+                yield path
+            elif path.endswith(".py"):
+                yield from filter(os.path.isfile, (path, cache_from_source(path)))
 
 
 def _output(*command: str) -> str:
