@@ -66,7 +66,7 @@ site: venv-dev ## the manual as a web site with search, in build/site
 dist: venv ## the wheel, the image and the chart, in dist/; needs docker and helm (ARGS="wheel" selects)
 	@$(BIN)/python -P scripts/dist.py $(ARGS)
 
-bench: bench-deps ## the tables of the performance page, also written to .benchmarks/ (ARGS="-k words" selects)
+bench: bench-deps ## the tables of benchmarks/README.md, also written to .benchmarks/ (ARGS="-k words" selects)
 	@$(BIN)/python scripts/components.py ensure
 	@env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -m pytest benchmarks --benchmark-quiet --durations-min=60 $(ARGS)
 

@@ -15,7 +15,7 @@ import yaml
 ROOT = Path(__file__).resolve().parents[1]
 SITE = ROOT / "build" / "site"
 PROJECT = {"Changelog": "CHANGELOG.md", "Contributing": "CONTRIBUTING.md", "Security": "SECURITY.md"}
-LINKED = ("LICENSE", "compose.yml", "deploy", "examples", "schemas")  # by pages, with their paths in the repository
+LINKED = ("LICENSE", "benchmarks/README.md", "compose.yml", "deploy", "examples", "schemas")  # by pages
 
 
 def navigation() -> list[object]:
@@ -51,7 +51,7 @@ def main() -> int:
             "theme": {"name": "readthedocs", "highlightjs": False},  # which would be loaded from another host
             "use_directory_urls": False,
             "nav": navigation(),
-            "not_in_nav": "/examples/\n/deploy/",
+            "not_in_nav": "/benchmarks/\n/examples/\n/deploy/",
             "validation": {"omitted_files": "warn", "anchors": "warn"},
         }
         (file := Path(temporary, "mkdocs.yml")).write_text(yaml.safe_dump(settings), encoding="utf-8")

@@ -97,6 +97,7 @@ class Note(Code):
     DATA_EQUALLED_SNAPSHOT = auto()
     DATA_UNCHANGED = auto()
     DATA_NOT_COVERED = auto()
+    FIX_RUNS_ON_ITS_DATA = auto()
     SNAPSHOT_GONE = auto()
     STARTED_AFTER_COPY = auto()
     RESTORE_REPEATED = auto()

@@ -72,6 +72,7 @@ UPDATE_OUTCOMES = {  # the words and the tone of each outcome of a recent update
     "failed": ("failed", "bad"),
     "undone": ("failed, undone", "bad"),
     "undone_in_part": ("failed, data not all restored", "bad"),
+    "replaced": ("failed, then replaced", "bad"),
     "halted": ("halted", "warn"),
     "rolled_back": ("rolled back", "warn"),
     "not_applied": ("not applied", "warn"),

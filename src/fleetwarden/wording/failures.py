@@ -102,6 +102,9 @@ ENTRIES: Mapping[str, Entry] = {
     Note.DATA_EQUALLED_SNAPSHOT: Entry("its data still equalled the snapshot {source}"),
     Note.DATA_UNCHANGED: Entry("its data was unchanged"),
     Note.DATA_NOT_COVERED: Entry(UNCOVERED_DATA),
+    Note.FIX_RUNS_ON_ITS_DATA: Entry(
+        "the data is as the failed release left it; the snapshot {source} has the data from before"
+    ),
     Note.SNAPSHOT_GONE: Entry("its data cannot be restored; {error}"),
     Note.STARTED_AFTER_COPY: Entry("{replica} was started after the copy, so its data is not restored unasked"),
     Note.RESTORE_REPEATED: Entry("{writer} ran during the restore, which was therefore repeated"),

@@ -58,7 +58,7 @@ def condition(service: str, fault: Fault | None, seen: ObservedService | None) -
         return ""
     if seen.presence is not Presence.STARTED or not seen.total:
         return f"{service} is stopped"
-    return f"{service} {_state(seen.ready, seen.total)}"
+    return f"{service} {_state(seen.ready, seen.total)}" if seen.ready else ""  # without a fault, it is only starting
 
 
 def _with_alert(fault: Fault | None) -> str:
@@ -197,7 +197,7 @@ def _call(facts: IncidentFacts) -> str:
 
 
 def incident_ended(facts: IncidentFacts, speaker: Speaker, *, was_told: bool) -> Text:
-    """Describe the end of an incident. If its beginning `was_told`, the cause is left out."""
+    """Describe the end of an incident. If its beginning `was_told`, a cause that was known then is left out."""
     incident, failed = facts.incident, facts.failed
     names = listed([each.name for each in incident.services], incident.affected)
     if incident.merged_into is not None:
@@ -213,18 +213,20 @@ def incident_ended(facts: IncidentFacts, speaker: Speaker, *, was_told: bool) ->
         return Text(
             title=f"{listed(doubted)} had recovered, but {verb} not seen to serve now", details=_sentences(past)
         )
-    if incident.kind is IncidentKind.UNOBSERVED:  # nothing has shown that the services were down
+    if failed is None and incident.kind is IncidentKind.UNOBSERVED:  # nothing has shown that the services were down
         return Text(title=f"{names} can be observed again, and {'is' if incident.affected == 1 else 'are'} up")
     if failed is None:
         return Text(title=_recovery(incident), details=_sentences([_duration(incident)]))
-    cause, output = ("", "") if was_told else _evidence(incident, speaker)
+    verdict = failed.release.failure
+    knows_cause = was_told and verdict is not None and verdict.at <= (incident.notified_at or 0)
+    cause, output = ("", "") if knows_cause else _evidence(incident, speaker)
     is_barred = failed.release.quarantines and not (failed.release.runs or failed.release.cleared)
     barred = f"{failed.version} will not be tried again" if is_barred else ""
     # A release that was ready may have been failing for a while before its verdict, and nothing has measured that.
     is_timed = failed.release.ready_at is None and failed.release.cause is not FailureCause.PORT
     duration = _duration(incident) if is_timed and not was_told else ""
     declared = failed.declared_by and f"{failed.declared_by} still declares {failed.version}, so correct it there"
-    details = _sentences([duration, *_notes(facts, speaker, cause_is_shown=not was_told), declared or barred])
+    details = _sentences([duration, *_notes(facts, speaker, cause_is_shown=not knows_cause), declared or barred])
     return Text(title=_outcome(failed), cause=cause, output=output, details=details)
 
 

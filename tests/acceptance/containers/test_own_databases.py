@@ -34,10 +34,10 @@ class Shop:
     def __init__(self, world, rig, images, folder):
         self.world, self.rig, self.images, self.folder = world, rig, images, folder
 
-    def up(self, *, worker=False, db=(), mounts=(), **others):
+    def up(self, *, worker=False, db=(), mounts=(), old=OLD, **others):
         (self.folder / "db").mkdir()
         (self.folder / "db").chmod(0o777)
-        self.images.push("shop", "latest", "1", OLD)
+        self.images.push("shop", "latest", "1", old)
         ready = {"test": ["CMD", f"{BIN}/pg_isready", "-h", "127.0.0.1"], "interval": "1s", "retries": 60}
         server = {"image": IMAGE, "user": "65534", "command": ["sh", "-c", SERVER], "stop_signal": "SIGINT"}
         server |= {"volumes": [*OF_HOST, f"{self.folder}/db:/data"], "healthcheck": ready, "restart": "always"}
@@ -102,8 +102,10 @@ def test_a_rollback_after_the_watch_brings_the_database_back(world, rig, shop):
 
 NEIGHBOUR = {"image": IMAGE, "volumes": OF_HOST, "depends_on": {}}
 CONNECTS = f"until {BIN}/psql -h $$(echo d)b -U shop -d postgres -c 'select pg_sleep(999)'; do sleep 0.3; done"
+CONNECTED = f"until {BIN}/psql -h $$(echo d)b -U shop -d postgres -c 'create table t()'; do sleep 1; done; sleep 999"
 SHARED = {
     "a connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTS]}}, "is connected to it"),
+    "an earlier connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTED]}}, "has connected to it"),
     "a setting": ({"other": NEIGHBOUR | {"environment": {"URL": "postgres://shop@db/x"}}}, "shop-other-1 uses it"),
     "a port": ({"db": {"ports": ["5432"]}}, "publishes a port"),
     "a second database": ({}, "several databases"),
@@ -112,13 +114,15 @@ SHARED = {
 
 
 @pytest.mark.parametrize(
-    "sign", ["a connection", *(pytest.param(each, marks=pytest.mark.deep) for each in list(SHARED)[1:])]
+    "sign", [each if each == "an earlier connection" else pytest.param(each, marks=pytest.mark.deep) for each in SHARED]
 )
 def test_a_database_with_a_sign_of_another_user_is_left_alone(world, rig, shop, sign):
     services, words = SHARED[sign]
     shop.up(mounts=["/files"], **services)
     if sign == "a connection":
         eventually(lambda: shop.sql("select count(client_addr) from pg_stat_activity") == "2")
+    if sign == "an earlier connection":
+        eventually(lambda: "CREATE TABLE" in rig.docker("logs", "shop-other-1"))
     if sign == "a second database":
         shop.sql("create database other template postgres")
     if sign == "a rule":
@@ -130,6 +134,19 @@ def test_a_database_with_a_sign_of_another_user_is_left_alone(world, rig, shop, 
     assert (rig.started("shop-db-1"), shop.sql("select max(text) from notes")) == (started, "51")
     [deploy] = world.ask("/actions")["items"]
     assert (words in deploy["detail"], deploy["detail"].count("db had no copy")) == (True, 1), deploy["detail"]
+
+
+@pytest.mark.deep
+def test_an_old_version_that_no_longer_listens_is_not_called_up(world, rig, shop):
+    waits = f"until {SQL} 'select text from notes'; do sleep 1; done; {SERVES}"
+    shop.up(
+        mounts=["/files"], db={"ports": ["5432"]}, old=f"{SQL} 'create table if not exists notes(text int)'; {waits}"
+    )
+    assert shop.update(f"{MIGRATES}; exit 3") == ["failed"]
+    wait_for(lambda: "2 failed, 0 of 1 ready" in world.run("status").out, lambda: world.run("status").out)
+    assert [each["resolved_at"] for each in world.ask("/incidents")["items"]] == [None]
+    shop.sql("alter table notes rename body to text")
+    world.wait_until_up("shop-web")
 
 
 @pytest.mark.deep

@@ -11,11 +11,14 @@ from tests.live.recovery.waiting import wait_for
 pytestmark = pytest.mark.needs("docker")
 IDLES = "trap 'exit 0' TERM; while :; do sleep 0.2; done"
 ERROR = r"printf 'HTTP/1.0 500 Error\r\n\r\n'"
+REDIRECTS = r"printf 'HTTP/1.0 302 Found\r\nLocation: /login\r\n\r\n'"
+AFTER_REDIRECT = f"read method path rest; case \\$path in /) {REDIRECTS};; *) {ERROR};; esac"
 FAULTS = {
     "never listens": (IDLES, "deploy", "does not listen on any port that others can reach"),
     "dies": (f"timeout 3 httpd -f -p 8080; {IDLES}", "watch", "does not listen on any port"),
     "hangs": (f"nc -ll -p 8080 -e sleep 60 & {IDLES}", "watch", "does not answer on port 8080"),
     "answers 500": (f'nc -ll -p 8080 -e sh -c "read line; {ERROR}" & {IDLES}', "watch", "HTTP 500 on port 8080"),
+    "redirects to a 500": (f'nc -ll -p 8080 -e sh -c "{AFTER_REDIRECT}" & {IDLES}', "watch", "HTTP 500 on port 8080"),
 }
 
 
@@ -62,13 +65,17 @@ def image_of(rig, command):
 )
 def test_a_release_that_serves_passes(rig, deploy, command):
     watch = deploy(image_of(rig, command) if command else NEXT_IMAGE)
-    assert (watch["status"], watch["reason"]) == ("success", f"answered on port {9090 if command else 8080}")
+    assert (watch["status"], watch["reason"]) == ("success", f"listened on port {9090 if command else 8080}")
     wait_for(lambda: rig.docker("ps", "--all", "--format={{.Names}}") == "shop-web-1", rig.names)
 
 
 @pytest.mark.parametrize(
     "fault",
-    ["never listens", "answers 500", *(pytest.param(each, marks=pytest.mark.deep) for each in ("dies", "hangs"))],
+    [
+        "never listens",
+        "redirects to a 500",
+        *(pytest.param(each, marks=pytest.mark.deep) for each in ("dies", "hangs", "answers 500")),
+    ],
 )
 def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, fault):
     command, found_by, words = FAULTS[fault]

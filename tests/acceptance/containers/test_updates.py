@@ -394,3 +394,15 @@ def test_a_service_is_updated_after_its_moved_tag_was_pulled_by_hand(world, rig,
     rig.docker("pull", registry.shop)
     manage(world)
     assert (rig.version("shop-web-1"), finished(world, "deploy_service")) == ("2", ["succeeded"])
+
+
+@pytest.mark.deep
+def test_an_update_names_a_service_that_it_leaves_on_the_old_image(world, rig, registry, tmp_path):
+    registry.push("shop", "latest", "1")
+    worker = {"image": registry.shop, "network_mode": "none"}
+    services = {"web": worker | {"labels": {"fleetwarden.follow": "digest"}}, "worker": worker}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
+    manage(world)
+    update(world, registry, "2")
+    assert "the old image still runs in worker" in str(world.ask("/actions"))

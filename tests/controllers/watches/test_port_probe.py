@@ -47,7 +47,7 @@ def phase(site):
 @pytest.mark.parametrize(
     ("old", "new", "words"),
     [
-        (OPEN, OPEN, "answered on port 3000"),
+        (OPEN, OPEN, "listened on port 3000"),
         (OPEN, UNPROBED, "kept running for 60 s"),
         (CLOSED, CLOSED, "kept running for 60 s"),
     ],

@@ -95,6 +95,18 @@ def test_a_bad_update_that_is_undone_is_one_message_after_its_outcome(behaviour)
         assert all(part in body(world) for part in ("the last line", "2.0 will not be tried again"))
 
 
+def test_a_fix_that_overtakes_a_restore_says_that_the_data_was_not_restored():
+    with running(story=application(snapshot=True)) as world:
+        release(world, "late")
+        heard(world, 250)
+        release(world, "good", number=3)
+        [resolve] = [
+            index for index, (_, title) in enumerate(heard(world)) if "is up on 3.0, after 2.0 failed" in title
+        ]
+        assert "data is as the failed release left it" in body(world, resolve)
+        assert "failed, then replaced" in world.command("updates")[1]
+
+
 def test_a_target_without_output_gets_none():
     with running(WEB, phone={"output": False}) as world:
         release(world, "crash")

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.state.application_reports import members_of
 from fleetwarden.controllers.state.names import incident_names, version_names
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
-from fleetwarden.domain.failures import Failing
+from fleetwarden.domain.failures import Failing, Note
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
 from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
@@ -150,7 +150,7 @@ class StoredRecords:
     def is_undone(self, service: str, release: int) -> bool:
         history = self._tx.releases.of(service)
         results = {each.number: result for _, each, result in recent_deploys([history], len(history.releases))}
-        return results.get(release) in (Result.ROLLED_BACK, Result.UNDONE, Result.UNDONE_IN_PART)
+        return results.get(release) in (Result.ROLLED_BACK, Result.UNDONE, Result.UNDONE_IN_PART, Result.REPLACED)
 
     def obstacle_of(self, approval: ActionApproval) -> str:
         """Return why an approval is required, unless the rule's tier is the only cause."""
@@ -243,3 +243,5 @@ class StoredRecords:
                             if member is history
                             else Failing.CAUSE_ON_SERVICE.of(service=member.service, cause=note)
                         )
+            if own.snapshot and not own.snapshot_removed and member.was_overtaken(own):
+                yield Note.FIX_RUNS_ON_ITS_DATA.of(source=own.snapshot)

@@ -358,6 +358,12 @@ class History(Record, omit_defaults=True):
         judged = (each for each in later if each.watch_seq or each.origin is Origin.EXTERNAL)
         return next((each for each in judged if not (each.origin is Origin.ROLLBACK and each.partial)), None)
 
+    def was_overtaken(self, release: Release) -> bool:
+        """Whether a later deploy has replaced a release that ran, so that no rollback has taken it back."""
+        later = (each for each in reversed(self.effective) if each.number > release.number and not each.undone)
+        successor = next(later, None)
+        return not release.undone and successor is not None and successor.is_deploy
+
     def copied_before(self, release: Release) -> Release:
         """Return the release whose snapshot a rollback of `release` restores.
 

@@ -35,6 +35,7 @@ class Result(StrEnum):
     FAILED = auto()  # and it still runs
     UNDONE = auto()  # it failed, and no longer runs
     UNDONE_IN_PART = auto()  # likewise, but it may have changed data that had no copy
+    REPLACED = auto()  # it failed, and a later deploy has taken over its data
     HALTED = auto()  # without a verdict on its image, and it still runs
     ROLLED_BACK = auto()  # although it has not failed itself
     NOT_APPLIED = auto()  # no replica was changed
@@ -110,6 +111,8 @@ def _result_of(release: Release) -> Result:
 def result_of(history: History, release: Release) -> Result:
     """Return the result of a release, which a rollback may also have taken back after its watch had ended."""
     result = _result_of(release)
+    if result in (Result.UNDONE, Result.UNDONE_IN_PART) and history.was_overtaken(release):
+        return Result.REPLACED
     taken_back = any(later.is_rollback and each is release for later, each in pairwise(history.effective))
     return Result.ROLLED_BACK if taken_back and result in (Result.UPDATED, Result.ALERTING) else result
 

@@ -206,7 +206,7 @@ class DeployWatch(Record):
             answer = f"answered with HTTP {self.findings.server_error} on port {self.findings.open_port}"
             return f"{answer}, and no earlier release is known to have done better"
         if self.findings.open_port:
-            return f"answered on port {self.findings.open_port}"
+            return f"listened on port {self.findings.open_port}"
         span_s = round(seconds(self.deadline - self.settled))
         return f"kept running for {span_s} s" if span_s < 120 else f"kept running for {span_s // 60} min"
 

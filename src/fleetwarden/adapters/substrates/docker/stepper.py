@@ -13,7 +13,7 @@ from threading import Event
 
 from msgspec.structs import replace
 
-from fleetwarden.adapters.substrates.docker import labels
+from fleetwarden.adapters.substrates.docker import labels, siblings
 from fleetwarden.adapters.substrates.docker.actions import addresses, guards, hooks, images, order, recreate
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
@@ -635,6 +635,7 @@ class _Steps:
             )
         if self._kind in ROLLOUTS and self._rollout.halt is None:
             self.operation.notes += filter(None, [update_file(self.operation, old, new)])
+            self.operation.note("" if old is None else siblings.left_behind(self.operation, old))
         if self._spec.override_file and self._kind in ROLLOUTS:
             pinned, deploys = self._pinned(Image.of(new)), self._kind == Kind.DEPLOY
             jobs = Jobs(self.operation, self._background, self._rollout, new if deploys else old or new).images(pinned)

@@ -43,7 +43,7 @@ DELIVERY_ROUNDS = 15  # of a second each, between two looks for failing messages
 LARGE_POLL_S = 2.0  # a look at a large fleet costs more
 # Each statement gives the interpreter up, and a thread that computes meanwhile (a large file, a page) keeps it so long.
 # Beside such a thread an action of 74 statements takes 0.5 s with Python's own 5 ms, and 0.02 s with this; the thread
-# itself hardly feels it (docs/explanation/performance.md).
+# itself hardly feels it (benchmarks/README.md).
 SWITCH_S = 0.0001
 PortOption = Annotated[
     int | None, typer.Option("--port", min=0, max=65_535, help="Port for the API and console; 0 picks a free one.")

@@ -134,8 +134,7 @@ def examine(endpoint: Endpoint, database: Container, is_member: Callable[[Contai
         return Examination(doubt=f"it cannot be examined ({failure or 'no output'})")
     if facts["databases"] > 1:
         return Examination(doubt="it has several databases")
-    stranger = next((peer for peer in facts["peers"] if _is_stranger(peer, networks, others)), "")
-    return Examination(doubt=stranger and f"{stranger} is connected to it", ports=tuple(facts["ports"]))
+    return Examination(doubt=_connected_user(facts, networks, others), ports=tuple(facts["ports"]))
 
 
 def _others(endpoint: Endpoint, database: Container, is_member: Callable[[Container], bool]) -> Iterator[Container]:
@@ -172,6 +171,16 @@ def _configured_user(database: Container, others: Sequence[Container]) -> str:
         joins_it = not {database.id, database.name}.isdisjoint(other.namespaces.values())
         if (is_near and uses(other, database)) or joins_it or any(each.source in sources for each in mounts_of(other)):
             return f"{other.name} uses it too"
+    return ""
+
+
+def _connected_user(facts: Json, networks: Sequence[Json], others: Collection[Container]) -> str:
+    """Name who else is connected to a database, or has been: a script may connect only for a moment."""
+    if stranger := next((peer for peer in facts["peers"] if _is_stranger(peer, networks, others)), ""):
+        return f"{stranger} is connected to it"
+    for other in others:
+        if any(network.get("MacAddress") in facts["contacts"] for network in _networks(other).values()):
+            return f"{other.name} has connected to it"
     return ""
 
 

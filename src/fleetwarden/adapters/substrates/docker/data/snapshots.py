@@ -231,6 +231,7 @@ class Snapshots:
         for container in stopped:
             recreate.reinstate(self._operation, container)
         for container in (each for each in stopped if not each.alive):
+            self._endpoint.ports.expect(self._operation.call.service, container, container)
             recreate.start(self._operation, container.id, addresses.before_stop(self._rollout, container.id))
             self._operation.note(hooks.post_start(self._operation, container))
         for replica in unreverted:

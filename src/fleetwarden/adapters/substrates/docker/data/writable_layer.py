@@ -39,7 +39,7 @@ def database_in_layer(engine: Engine, container: Container, timeout_s: float) ->
     databases = sorted(each for each in kinds if DATABASE_FILE.search(each) and not _DISPOSABLE.search(each))
     written = (each for each in databases if kinds[each] != _MODIFIED or not _is_as_in_image(engine, container, each))
     found = next(written, "")
-    remedy = "move it to a volume, or set rollout.reversible: true if it is disposable"
+    remedy = "move it to a volume, or to a tmpfs if it is disposable"
     return found and f"its database {found[:200]} is in no volume, so a new container would start without it ({remedy})"
 
 

@@ -100,7 +100,7 @@ class PortProbes:
     # The start of a new container
 
     def expect(self, service: Service, old: Container, new: Container) -> None:
-        """Have a new container count as starting until it listens, if the old one did."""
+        """Have a container count as starting until it listens, if the old one did. Both may be the same."""
         answer = self._answers.get(old.id)
         if answer is not None and answer.ports and is_probed(service):
             before = Listening(revision=old.revision, ports=answer.ports, published=old.published)

@@ -20,11 +20,13 @@ __all__ = ["TASKS"]
 
 PORTS_MAX = 16  # the lowest
 GREETING_S, ANSWER_S, ANSWER_BYTES_MAX = 0.2, 5.0, 2**22
+REDIRECTS_MAX, HEAD_BYTES_MAX = 3, 16_384
 HANG_S, NO_ANSWER = 15.0, 599  # that status is `serving.NO_ANSWER`
 _LISTEN, _CONNECTED, _ENGINE_DNS = "0A", "01", "127.0.0.11"
 _FIRST_USER_OID = 16_384  # PostgreSQL names the files of its own tables by lower numbers
 _OF_MYSQL = ("mysql", "sys", "performance_schema", "lost+found")
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
+_LOCATION = re.compile(rb"(?im)^location: *(?:http://([\w.-]+)(?::(\d+))?|(?![\w+.-]*:|//))([!-~]*)\s*$")
 _DATABASE = re.compile(
     r"postgres|postmaster|mysqld|mariadbd|redis|valkey|keydb|mongo[ds]|memcached|clickhouse|sqlservr"
 )
@@ -93,7 +95,18 @@ def _listeners(job: Job) -> dict[int, Listener]:
 
 
 def _status(port: int, listener: Listener, *, spoke_http: bool) -> int:
-    """Return the status of `GET /`, or 0 if the port does not answer in HTTP. The whole answer is read.
+    """Return the status of `GET /` after its redirects to other paths, or 0 if the port does not answer in HTTP."""
+    status, path = _get(b"/", port, listener, spoke_http=spoke_http)
+    for _ in range(REDIRECTS_MAX):
+        if not path:
+            break
+        further, path = _get(path, port, listener, spoke_http=spoke_http)
+        status = further or status
+    return status
+
+
+def _get(path: bytes, port: int, listener: Listener, *, spoke_http: bool) -> tuple[int, bytes]:
+    """Return the status of a request or 0, and the path to which it redirects or b"". The whole answer is read.
 
     A port that `spoke_http` in an earlier release gets longer, and its silence is a fault.
     """
@@ -103,16 +116,29 @@ def _status(port: int, listener: Listener, *, spoke_http: bool) -> int:
             connection.settimeout(GREETING_S)
             with suppress(TimeoutError):
                 connection.recv(1)
-                return 0  # it speaks first
+                return 0, b""  # it speaks first
             connection.settimeout(HANG_S if spoke_http else ANSWER_S)
-            connection.sendall(b"GET / HTTP/1.0\r\nUser-Agent: fleetwarden\r\n\r\n")
+            connection.sendall(b"GET %s HTTP/1.0\r\nUser-Agent: fleetwarden\r\n\r\n" % path)
             size, deadline = 0, time.monotonic() + ANSWER_S
             while size < ANSWER_BYTES_MAX and time.monotonic() < deadline and (chunk := connection.recv(65_536)):
-                answer, size = (answer + chunk)[:16], size + len(chunk)
+                answer, size = (answer + chunk)[:HEAD_BYTES_MAX], size + len(chunk)
     except OSError as error:
         if spoke_http and not answer and isinstance(error, TimeoutError):
-            return NO_ANSWER
-    return int(found[1]) if (found := _STATUS_LINE.match(answer)) else 0
+            return NO_ANSWER, b""
+    status = int(found[1]) if (found := _STATUS_LINE.match(answer)) else 0
+    return status, _redirected_path(answer, port, listener) if 300 <= status < 400 else b""
+
+
+def _redirected_path(answer: bytes, port: int, listener: Listener) -> bytes:
+    """Return the path that a redirect names on this same port, or b"" if it leads elsewhere."""
+    found = _LOCATION.search(answer.partition(b"\r\n\r\n")[0])
+    if found is None:
+        return b""
+    host, its_port, path = found.groups()
+    if host is None:
+        return b"/" + path.removeprefix(b"./").removeprefix(b"/")
+    is_here = host in (b"localhost", listener.address.encode()) and int(its_port or 80) == port
+    return (path or b"/") if is_here else b""
 
 
 def _connect(address: str, port: int) -> socket.socket:
@@ -171,12 +197,19 @@ def ask(job: Job) -> None:
 
 
 def users(job: Job) -> None:
-    """Report a database server's ports, who is connected to those from outside, and how many databases have tables."""
+    """Report a database server's ports, who uses those from outside, and how many databases have tables."""
     ports = _listeners(job)
     peers = {address for address, port, _ in _sockets(_CONNECTED) if port in ports}
     outside = sorted(each for each in peers if not (each.startswith("127.") or each == "::1"))
     folders = (f"/proc/{process}/cwd" for process in os.listdir("/proc") if process.isdecimal())
-    report(ports=list(ports), peers=outside, databases=max(map(_count_databases, folders)))
+    report(ports=list(ports), peers=outside, contacts=_contacts(), databases=max(map(_count_databases, folders)))
+
+
+def _contacts() -> list[str]:
+    """Return the hardware addresses of the hosts that it has exchanged packets with. They outlast a connection."""
+    with suppress(FileNotFoundError), open("/proc/net/arp") as rows:
+        return [row.split()[3] for row in rows.readlines()[1:]]
+    return []
 
 
 def _count_databases(folder: str) -> int:
