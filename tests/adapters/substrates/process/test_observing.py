@@ -107,7 +107,7 @@ def test_what_was_never_well_within_its_grace_time_is_down(yard: Yard) -> None:
     service = web(yard, failures=1, start_grace_s=0.1)
     yard.start(service)
     assert (
-        "never seen healthy, and its start grace of 0.1 s is over"
+        "not seen healthy by this plane, and its start grace of 0.1 s is over"
         in status_becomes(yard, service, ServiceStatus.DOWN).detail
     )
 

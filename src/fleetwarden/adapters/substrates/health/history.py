@@ -73,6 +73,6 @@ def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[Insta
     if memory.failures >= check.failures:
         return (
             InstanceStatus.DOWN,
-            f"never seen healthy, and its start grace of {check.start_grace_s:g} s is over: {count}",
+            f"not seen healthy by this plane, and its start grace of {check.start_grace_s:g} s is over: {count}",
         )
     return InstanceStatus.UNKNOWN, count
