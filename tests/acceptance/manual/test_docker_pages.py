@@ -13,7 +13,9 @@ from tests.acceptance.cli.browser import chromium_page, sign_in
 from tests.acceptance.cli.world import Ran, eventually
 from tests.acceptance.containers.base_images import load_base_images
 from tests.acceptance.containers.test_one_container import Host
+from tests.acceptance.containers.test_revisions import finished
 from tests.acceptance.containers.test_snapshots import HEALTH
+from tests.acceptance.containers.test_updates import check
 from tests.acceptance.manual.transcripts import UPDATING, transcript
 from tests.manual_parts import ROOT
 from tests.ntfy import ntfy  # noqa: F401 (a fixture)
@@ -89,6 +91,24 @@ def test_protect_data_in_updates(home):
         page.run("updates check")
         eventually(lambda: home.rig.version("home-notes-1") == "1.1")
         page.run()
+
+
+@pytest.mark.deep
+def test_get_one_file_out_of_a_copy_and_uninstall(home):
+    home.run(notes=FOLLOWS)
+    home.rig.docker("exec", "home-notes-1", "sh", "-c", "seq 400000 >/data/notes")
+    home.manage()
+    home.images.push("notes", "latest", "1.1")
+    check(home.world)
+    eventually(lambda: finished(home.world, "deploy_service") == ["succeeded"])
+    [copy] = home.world.json("snapshots", "list", "home-notes")["items"]
+    local = home.local | {"604e276860": copy["id"]}
+    with transcript("docs/how-to/restore-a-snapshot.md", home.world.shell, local) as page:
+        page.run()
+    assert (home.world.folder / "data/notes").read_text().endswith("400000\n")
+    with transcript("docs/how-to/uninstall.md", home.world.shell, local) as page:
+        page.run()
+    assert (home.rig.volumes(), home.rig.version("home-notes-1")) == (["home_notes"], "1.1")
 
 
 @pytest.mark.deep
