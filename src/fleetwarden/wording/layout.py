@@ -47,7 +47,7 @@ def _plain(delivery: Delivery, sender: str, link: str, console: str) -> Message:
     """Format a delivery with its severity in the title, and a body that stands alone."""
     fields, (first, *others) = delivery.fields, delivery.lines
     summary, cause, blocked_by = _readable(first.summary), _readable(fields.cause), _readable(fields.blocked_by)
-    output = _readable(fields.output)
+    output = _on_one_line(fields.output)
     names_service = fields.kind == NoticeKind.INCIDENT or summary.startswith(delivery.subject)
     if delivery.subject and not (names_service or fields.title):
         summary = f"{delivery.subject}: {summary}"
@@ -135,7 +135,8 @@ def _quiet(message: Message, delivery: Delivery, sender: str) -> Message:
     action = message.link or fields.command
     step = ": ".join(filter(None, (fields.step, "" if any(action in line for line in details) else action)))
     footer = [signature(sender), _readable(rfc3339(first.at)), *dict.fromkeys(ids), f"message {delivery.id}"]
-    lines = [*map(_readable, (fields.cause, fields.output, *details, step)), f"-- {', '.join(filter(None, footer))}"]
+    lines = [_readable(fields.cause), _on_one_line(fields.output), *map(_readable, (*details, step))]
+    lines.append(f"-- {', '.join(filter(None, footer))}")
     priority = {CRITICAL: "high", "info": "normal" if fields.resolved else "low"}.get(delivery.severity, "normal")
     title, body = fit(_readable(title), TITLE_CHARACTERS_MAX), "\n".join(filter(None, lines))
     return replace(message, title=title, body=body, action=action, priority=priority)
@@ -170,4 +171,9 @@ def _repeats(line: Line) -> str:
 
 
 def _readable(text: str) -> str:
-    return fit(_TIMESTAMP.sub(r"\1 \2 UTC", redact(abbreviated(" ".join(text.split())))), SUMMARY_CHARACTERS_MAX)
+    """Return our own words with short digests and plain times. A service's output keeps those."""
+    return _on_one_line(_TIMESTAMP.sub(r"\1 \2 UTC", abbreviated(text)))
+
+
+def _on_one_line(text: str) -> str:
+    return fit(redact(" ".join(text.split())), SUMMARY_CHARACTERS_MAX)

@@ -105,6 +105,17 @@ def test_a_fix_that_overtakes_a_restore_says_that_the_data_was_not_restored():
         ]
         assert "data is as the failed release left it" in body(world, resolve)
         assert "failed, then replaced" in world.command("updates")[1]
+        before_failure = world.copies("web")[-1]
+        for number in (4, 5):
+            release(world, "good", number=number)
+            world.wait(900)
+        assert (len(world.copies("web")), world.copies("web")[-1]) == (3, before_failure)
+
+
+def test_an_outage_of_a_registry_is_one_message():
+    with running(*THREE) as world, during(world, "registry_outage"):
+        [(_, title)] = heard(world, 3600)
+        assert all(name in title for name in ("web", "queue", "worker", "cannot be checked"))
 
 
 def test_a_target_without_output_gets_none():

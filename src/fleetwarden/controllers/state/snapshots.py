@@ -12,7 +12,11 @@ __all__ = ["needed_snapshots", "removed_snapshot"]
 
 
 def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
-    """Return the service's snapshots that a member still needs to return to its last good release."""
+    """Return the service's snapshots that a member still needs to return to its last good release.
+
+    The snapshot before a failed release that a fix has replaced stays too. Nothing has restored it, so it may be the
+    only copy of what that release has damaged.
+    """
     application = application_of(request)
     histories = tx.releases.these([request.target] if application is None else list(application.names))
     marks = set()  # a snapshot is named by its application's release, or else by its own id
@@ -21,6 +25,8 @@ def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
         copied = None if last is None else history.copied_before(last)
         if copied is not None and not copied.is_good:
             marks.add(copied.application or copied.snapshot)
+        overtaken = (each for each in history.releases if each.has_failed and history.was_overtaken(each))
+        marks.update(each.application or each.snapshot for each in overtaken)
     own = histories[request.target].releases if request.target in histories else ()
     return tuple(each.snapshot for each in own if each.snapshot and (each.application or each.snapshot) in marks)
 

@@ -52,7 +52,7 @@ class Symptoms(Record):
     def summary(self) -> str:
         """Return a clause that names the symptoms, or "" if there are none."""
         names = [each.name for each in self.firing]
-        clauses = ["it does not answer on its port"] if self.unanswered else []
+        clauses = ["it does not serve on its port"] if self.unanswered else []
         if len(names) > 1:
             clauses.append(f"the alerts {listed(names)} fire")
         elif names:

@@ -187,7 +187,7 @@ def _title(fault: Fault, situation: Situation) -> str:
         return f"{fault.service} {failed}, and that revision was applied again"
     state = _state_of_release(fault, situation) or _state_of_replicas(fault, situation)
     if is_unanswered(situation.unresolved_release, seen):  # the replicas count as ready, which would mislead
-        return f"{fault.service} {state}, and does not answer on its port"
+        return f"{fault.service} {state}, and does not serve on its port"
     return f"{fault.service} {state}, {_count(fault)}"
 
 

@@ -77,7 +77,7 @@ def take(draft: Draft, message: Message) -> bool:
         return False
 
 
-def _take(draft: Draft, message: Message) -> bool:  # noqa: C901 - one row for each code
+def _take(draft: Draft, message: Message) -> bool:  # noqa: C901, PLR0912 - one row for each code
     notice = message.notice
     if notice.kind is NoticeKind.INCIDENT and notice.fact("id"):
         return _incident(draft, message)
@@ -105,6 +105,8 @@ def _take(draft: Draft, message: Message) -> bool:  # noqa: C901 - one row for e
             return _failed_watch(draft, notice)
         case Told.DOWNGRADED_OUTSIDE | Told.RELEASED_OUTSIDE_UNDOING:
             return _join_others(draft, message)
+        case Found.CANNOT_POLL:
+            return _join_polls(draft, notice)
         case Told.WATCH_NOT_JUDGED | Told.WATCH_NOT_VERIFIED:
             watch = draft.records.watch(parse_id("V", notice.fact("watch")))
             return not watch.findings.unchecked or draft.told_incident(notice.subject) is not None
@@ -231,6 +233,17 @@ def _join_others(draft: Draft, message: Message) -> bool:
                 services, each = (earlier.notice.subject,), (reason,)
             joined = Told.SEVERAL_UNDONE_OUTSIDE.of(services=(*services, notice.subject), each=(*each, notice.reason))
             draft.messages[place] = replace(earlier, notice=replace(earlier.notice, subject="", ref="", reason=joined))
+            return True
+    return False
+
+
+def _join_polls(draft: Draft, notice: Notice) -> bool:
+    """One outage of a registry fails the polls of all its repositories. The first cause stands for the others."""
+    for place, earlier in enumerate(draft.messages):
+        if (reason := earlier.notice.reason).code == Found.CANNOT_POLL:
+            names = f"{reason.args['repository']}, {notice.reason.args['repository']}"
+            joined = Found.CANNOT_POLL.of(repository=names, why=reason.args.get("why"))
+            draft.messages[place] = replace(earlier, notice=replace(earlier.notice, reason=joined))
             return True
     return False
 

@@ -17,7 +17,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD,
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
 from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
@@ -87,7 +87,14 @@ class Capture:
             if self._only is None or replica.name in self._only:
                 evidence = container_source(self._endpoint, replica).replica
                 since_restart = self._since_restart(replica.container)  # first, so that no line of the crash counts
-                yield replace(evidence, since_restart=since_restart, **self._log(replica.container)._asdict())
+                tail = self._log(replica.container, self._start_of_evidence(replica.container))
+                yield replace(evidence, since_restart=since_restart, **tail._asdict())
+
+    def _start_of_evidence(self, container: Container) -> Micros:
+        """Return from when a named replica's log counts. Earlier runs count only if the engine has restarted it."""
+        if self._only is None or container.restart_count or container.state != "running":
+            return 0
+        return to_wall(container.started_at) - SECOND  # the engine notes the start after the first output
 
     def _since_restart(self, container: Container) -> int:
         """Count the lines that a named replica has written since the engine restarted it after a crash."""
@@ -115,9 +122,9 @@ class Capture:
         tail = self._log(container)
         return _Tail(harmless_words(tail.lines, (container.name, container.version)), tail.cut)
 
-    def _log(self, container: Container) -> _Tail:
+    def _log(self, container: Container, since: Micros = 0) -> _Tail:
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
-        return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD)
+        return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD, since)
 
     def of_command(self, container: Container, command: Sequence[str], output: bytes) -> tuple[str, ...]:
         """The last lines of a command that ran in this container, fit to be stored and sent."""
@@ -125,10 +132,15 @@ class Capture:
         return harmless_words(self._redacted(output, variables, container.env, WITHHELD).lines, (container.name,))
 
     def _tail(
-        self, path: str, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
+        self,
+        path: str,
+        variables: Callable[[], Mapping[str, str] | None],
+        env: Mapping[str, str],
+        instead: str,
+        since: Micros = 0,
     ) -> _Tail:
         try:
-            query = {"stdout": 1, "stderr": 1, "tail": self._lines_max + 1}
+            query = {"stdout": 1, "stderr": 1, "tail": self._lines_max + 1, "since": f"{since / SECOND:.6f}"}
             output = unframe(self._endpoint.engine.read(f"{path}/logs", **query))
         except EngineError:  # some logging drivers cannot be read
             output = b""
