@@ -136,6 +136,18 @@ def test_secrets_of_the_container_are_masked_in_logs_and_probe_output(bench):
     assert "plum-orchard" not in repr((captured, bench.see(service)))
 
 
+@pytest.mark.needs("docker")
+def test_the_evidence_of_a_running_container_lacks_the_error_of_an_earlier_run(bench, rig):
+    service = container(
+        bench, script="test -e /fixed || { touch /fixed; echo typo; sleep 2; exit 1; }; echo up; sleep 600"
+    )
+    rig.docker("wait", "app")
+    rig.docker("start", "app")
+    eventually(lambda: bench.see(service).ready and "up" in rig.docker("logs", "app"))
+    [captured] = bench.substrate.evidence.capture(service, frozenset({"app"}), lines_max=5, bytes_max=1000)
+    assert captured.lines == ("up",)
+
+
 def test_the_store_and_the_socket_proxy_are_protected(bench, rig, proxy):
     store = container(bench, "--network=bridge", "--publish=5544:5432")
     [address] = rig.inspect(".NetworkSettings.IPAddress", "app")
