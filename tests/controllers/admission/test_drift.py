@@ -248,6 +248,24 @@ def test_an_operators_own_count_answers_what_somebody_else_set(bench, wishes):
     assert (one.status, one.note) == (ForeignState.REPLACED, f"override {put['id']}")
 
 
+@pytest.mark.parametrize("end", ["expiry", "clear"])
+def test_a_timed_override_returns_to_the_earlier_count_if_none_is_declared(bench, wishes, end):
+    if end == "expiry" and bench.store.health().dialect != "sqlite":
+        pytest.skip("PostgreSQL has its own clock")
+    bench.files.declare(fleet=a_fleet(a_service("web", replicas_unmanaged=True)))
+    bench.look()
+    for count in (4, 0):
+        wishes.put_override(local_admin(), "web", replicas=count, state=None, for_s=600, reason="a trial")
+        bench.settle_down(3)
+        assert len(bench.substrate.instances("web")) == count
+    if end == "clear":
+        wishes.clear_override(local_admin(), "web", reason="")
+    else:
+        bench.clock.advance(601)
+    bench.settle_down(3)
+    assert len(bench.substrate.instances("web")) == 2
+
+
 @pytest.mark.usefixtures("wishes")
 def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))

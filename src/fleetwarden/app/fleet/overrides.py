@@ -17,6 +17,7 @@ from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift, resolve_drift
+from fleetwarden.controllers.state.earlier_counts import count_before, remember_count, return_to_count
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.actions import Kind
@@ -125,9 +126,12 @@ class OverrideOperations:
             goals = override_goals(replicas, wanted)
             if until is not None:  # its expiry does not bring back the override that it replaces
                 goals |= goals_of(service) - self._commands.goals(tx, name)
+            earlier = self._earlier_count(tx, service)
             with self._commands.authoring(tx, caller, name, also=goals):
                 created = tx.service_overrides.put(draft)
                 ended = resolve_drift(tx, created)
+            if until is not None and replicas is not None and earlier is not None and service.count_as_found:
+                remember_count(tx, created, earlier)
             note_override(tx, service, created)
             expiry = "" if until is None else f" until {rfc3339(until)}"
             self._note(
@@ -164,6 +168,13 @@ class OverrideOperations:
             return seen.total
         return effective.replicas
 
+    def _earlier_count(self, tx: Tx, service: Service) -> int | None:
+        """The count to return to after a timed override, if known. One that replaces another keeps that one's."""
+        remembered = [count_before(tx, each) for each in tx.service_overrides.standing([service.name])]
+        baseline, seen = tx.baselines.of(service.name), self._observed(service.name)
+        counts = (*remembered, baseline and baseline.replicas, seen and seen.total)
+        return next((count for count in counts if isinstance(count, int)), None)
+
     def _refuse_over_quota(self, tx: Tx, service: Service, replicas: int | None) -> None:
         """A count that the contract always denies would only stop the autoscaler, and leave the count where it is."""
         unit = self._configuration.current().last_good_fleet.catalogue.units.get(service.name)
@@ -187,6 +198,7 @@ class OverrideOperations:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
             with self._commands.authoring(tx, caller, name):
                 ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
+                return_to_count(tx, ended)
             suffix = f": {reason}" if reason else ""
             summary = f"{caller.person} cleared override {ended.id} of {name} ({ended.words}){suffix}"
             self._note(

@@ -16,6 +16,7 @@ import structlog
 
 from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift
+from fleetwarden.controllers.state.earlier_counts import return_to_count
 from fleetwarden.controllers.state.handovers import drop_outdated, outdated
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.autoscaling.parser import NATIVE
@@ -421,6 +422,7 @@ def expire_overrides(tx: Tx) -> int:
     ended = 0
     for override in tx.service_overrides.due():
         tx.service_overrides.end(override.seq, how="expired", by=ACTOR)
+        return_to_count(tx, override)
         _notice_end(
             tx,
             "override",

@@ -48,9 +48,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     stops_ready = False
     notes = list(observed.side_effects.get(kind, ()))
     if SNAPSHOT in params:
-        restores = (
-            f"every replica stops, and its data is replaced by the snapshot {params[SNAPSHOT]} and kept as another"
-        )
+        restores = "every replica stops, its data is replaced by the snapshot, and the present data is kept as a copy"
         notes = [*(each for each in notes if each != DATA_STAYS), restores]
     elif kind == Kind.ROLLBACK and (request.application or {}).get("stops_for_s"):
         notes = [*(each for each in notes if each != DATA_STAYS), "its application stops while its data is restored"]

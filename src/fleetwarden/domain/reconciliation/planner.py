@@ -265,7 +265,7 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
         params={"replicas": service.replicas},
         direction="up" if service.replicas > observed.total else "down",
         reason=f"{service.replicas} {'declared' if origin is None else f'requested by {origin.words}'}, "
-        f"{observed.total} present (dead ones included)",
+        f"{observed.total} present",
         by="" if origin is None else origin.person,
     )
 

@@ -280,7 +280,7 @@ def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
             replicas, for_s = whole_number(form, "replicas") if form.get("replicas") else None, duration_of(form)
             made = plane.wishes.put_override(caller, name, replicas=replicas, state=None, for_s=for_s, reason=reason)
             until = f" until {made['until']}" if made["until"] else ""
-            return f"{name} was set to {counted(replicas or 0, 'replica')}{until}."
+            return f"{name} is to have {counted(replicas or 0, 'replica')}{until}. The scale may need approval."
         case "clear":
             plane.wishes.clear_override(caller, name, reason=reason)
             return f"The override of {name} was cleared."

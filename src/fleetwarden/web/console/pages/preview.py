@@ -121,7 +121,8 @@ def _judged(visit: Visit, action: Action, *, break_glass: bool) -> Values:
     )
     facts = dict(formatting.essentials(found))
     if override_s:
-        facts["Lasts"] = f"for {spelled(override_s)}; then the declared count returns"
+        count = "present" if declared is not None and declared.count_as_found else "declared"
+        facts["Lasts"] = f"for {spelled(override_s)}; then it returns to the {count} count"
     elif found["held"] and not found["lasts"]:
         facts["Lasts"] = "an override keeps any difference from the files until it is cleared"
     dependants = plane.fleet.dependants(caller, name) if formatting.stops(found) else []
