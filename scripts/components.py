@@ -145,7 +145,7 @@ COMPONENTS = {
         Component(
             name="bullmq",
             used_for="counting the jobs of a real BullMQ",
-            packages=("bullmq@6.9.14",),
+            packages=("bullmq@6.9.14", "ioredis@6.2.0"),
             elsewhere="first install Node.js 26 or newer, with npm",
             find=lambda: next(NPM.glob("node_modules/bullmq"), None) if _on_path("node") else None,
             usable=lambda: _on_path("npm") is not None,
