@@ -31,7 +31,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
     assert len(world.pids("web")) == 3
 
     told = world.run("override", "clear", "web", "--reason", "over")
-    assert (told.code, told.lines) == (0, ["O-1 of web is cleared: the files apply again"])
+    assert (told.code, told.lines) == (0, ["O-1 of web is cleared"])
     eventually(lambda: len(world.pids("web")) == 2)
     history = world.run("history", "web")
     assert "admin overrides web" in history.out

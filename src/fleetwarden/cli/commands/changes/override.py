@@ -55,7 +55,7 @@ def clear(call: Call, service: ServiceArgument, reason: ReasonOption = "") -> No
     """Remove a service's override."""
     path = f"/services/{quoted(service)}/override"
     item = call.plane().ask("DELETE", path, query={"reason": reason or None}).body
-    call.answer(item, f"{item['id']} of {service} is cleared: the files apply again")
+    call.answer(item, f"{item['id']} of {service} is cleared")
 
 
 @override.command("list")
