@@ -219,3 +219,11 @@ def test_an_unreachable_registry_is_one_card_and_hides_no_update(fleet):
     shown = signed_in(fleet, "admin").open("/updates")
     assert (shown.count("cannot reach"), "3 services cannot be checked" in shown, "Errno" in shown) == (1, True, False)
     assert ("a first → 1.25.5" in shown, "1 skipped" in shown) == (True, True), shown
+
+
+def test_a_restore_names_the_time_of_its_copy(fleet, monkeypatch):
+    fleet.start()
+    user, copies = signed_in(fleet, "admin"), {"web": [{"id": "s1", "at": "2027-01-02T06:58:00Z"}]}
+    monkeypatch.setattr(fleet.plane.components.snapshots, "by_service", lambda *_: copies)
+    shown = user.open(f"/propose?kind=rollback_service&target=web&version={fleet.image}:latest&snapshot=s1")
+    assert "Restore web from the copy of 2027-01-02 06:58:00 UTC?" in shown

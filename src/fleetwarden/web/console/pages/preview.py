@@ -50,6 +50,7 @@ def preview(visit: Visit) -> Values:
         "break_glass": fields.get("break_glass") == "yes",
         "preview": None,
         "problem": "",
+        "restores_at": _copied_at(visit, name, fields.get("snapshot")),
     }
     action: Action = {"kind": kind, "target": name, "params": {}}
     try:
@@ -98,10 +99,15 @@ def _choices(visit: Visit, service: core.Service, action: Action, shown: Item) -
         other = [] if chosen in dict(revisions) else [Choice(chosen, short(shown.get("version", ""), visit.names))]
         choices |= {"revisions": [*other, *revisions], "revision": chosen}
     if "data" in given or "snapshot" in shown or any("data" in (each.way_back or ()) for each in releases):
-        copies = visit.plane.components.snapshots.by_service(visit.caller, service["name"]).get(service["name"], ())
         choices["data"] = given.get("data") or ("restore" if "snapshot" in shown else "keep")
-        choices["copied_at"] = next((each["at"] for each in copies if each["id"] == shown.get("snapshot")), None)
+        choices["copied_at"] = _copied_at(visit, service["name"], shown.get("snapshot"))
     return choices
+
+
+def _copied_at(visit: Visit, name: str, snapshot: str | None) -> str | None:
+    """The time of the service's copy with this id, if there is one."""
+    copies = visit.plane.components.snapshots.by_service(visit.caller, name).get(name, ()) if snapshot else ()
+    return next((each["at"] for each in copies if each["id"] == snapshot), None)
 
 
 def _judged(visit: Visit, action: Action, *, break_glass: bool) -> Values:
@@ -176,8 +182,8 @@ def _confirmation(visit: Visit, action: Action, found: Item, override_s: int | N
     usual_reason = f"next step of {incident}" if incident else USUAL_REASON
     fields: Values = {**found["params"], "target": found["target"], "for": visit.text("for")}
     fields["usual_reason"] = "" if break_glass or (waits and not incident) else usual_reason
-    label = "Request approval" if waits else "Break glass" if break_glass else act(found["kind"]).capitalize()
-    label = "Update" if given.get("update") and not (waits or break_glass) else label
+    verb = "Update" if given.get("update") else "Restore" if "snapshot" in given else act(found["kind"]).capitalize()
+    label = "Request approval" if waits else "Break glass" if break_glass else verb
     if override_s:
         return Confirmation("/page/service", fields | {"change": "override"}, label, not fields["usual_reason"])
     fields |= {"kind": found["kind"], "key": found["key"], "approve": "yes" * alone, "break_glass": "yes" * break_glass}
