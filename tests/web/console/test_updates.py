@@ -227,3 +227,14 @@ def test_a_restore_names_the_time_of_its_copy(fleet, monkeypatch):
     monkeypatch.setattr(fleet.plane.components.snapshots, "by_service", lambda *_: copies)
     shown = user.open(f"/propose?kind=rollback_service&target=web&version={fleet.image}:latest&snapshot=s1")
     assert "Restore web from the copy of 2027-01-02 06:58:00 UTC?" in shown
+
+
+def test_a_deploy_offers_known_images_and_shows_a_refusal_without_its_code(fleet, monkeypatch):
+    fleet.start(notify_only=True)
+    new, user = fleet.push("2"), signed_in(fleet, "admin")
+    fleet.run()
+    monkeypatch.setattr(fleet.substrate, "refusal", lambda *_: "unknown_version: invalid version")
+    shown = user.open(f"/propose?kind=deploy_service&target=web&version={new}")
+    assert ("invalid version" in shown, "unknown_version" in shown) == (True, False)
+    offered = re.findall(r'<option value="([^"]+)"', user.page)
+    assert (offered[0], len(offered)) == (new, 2)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -25,6 +26,7 @@ __all__ = ["preview"]
 
 Item = Mapping[str, Any]
 _CARRIED = ("kind", "target", "replica", "update", "snapshot", "definition", "incident", "break_glass")
+_REFUSAL_PREFIX = re.compile(r"^nothing was proposed: (?:[a-z_]+: )?")  # a substrate may begin with a reason code
 
 
 class Confirmation(NamedTuple):
@@ -60,10 +62,7 @@ def preview(visit: Visit) -> Values:
     except StoreUnavailable:
         raise
     except FleetError as error:
-        values |= {
-            "problem": describe_error(error).removeprefix("nothing was proposed: "),
-            "http_status": status_of(error),
-        }
+        values |= {"problem": _REFUSAL_PREFIX.sub("", describe_error(error)), "http_status": status_of(error)}
     shown = {**action["params"], **(values["preview"]["params"] if values["preview"] else {})}
     choices = _choices(visit, service, action, shown)
     carried = [each for each in _CARRIED if fields.get(each) and not (each == "definition" and "revisions" in choices)]
@@ -88,7 +87,8 @@ def _choices(visit: Visit, service: core.Service, action: Action, shown: Item) -
         durations = (Choice("", "Until I change it"), *DURATIONS)
         return {"replicas": shown.get("replicas", visit.text("replicas")), "durations": durations}
     if kind == Kind.DEPLOY and not (given.get("update") or service["desired"]["version"]):
-        return {"image": given.get("version", ""), "running": service["observed"] and service["observed"]["version"]}
+        running = service["observed"] and service["observed"]["version"]
+        return {"image": given.get("version", ""), "running": running, "images": _known_images(visit, service["name"])}
     if kind != Kind.ROLLBACK or "snapshot" in given:
         return {}
     releases = [each for each in visit.plane.versions.releases(visit.caller, service["name"]) if each.way_back]
@@ -102,6 +102,14 @@ def _choices(visit: Visit, service: core.Service, action: Action, shown: Item) -
         choices["data"] = given.get("data") or ("restore" if "snapshot" in shown else "keep")
         choices["copied_at"] = _copied_at(visit, service["name"], shown.get("snapshot"))
     return choices
+
+
+def _known_images(visit: Visit, name: str) -> list[Choice]:
+    """The image of the available update, and then the earlier images that have not failed."""
+    update = visit.plane.components.updates.operations.of(visit.caller, [name]).get(name)
+    releases = visit.plane.versions.releases(visit.caller, name)
+    images = [update and update["available"], *(each.version for each in releases if not each.has_failed)]
+    return [Choice(image, short(image, visit.names)) for image in dict.fromkeys(images) if image]
 
 
 def _copied_at(visit: Visit, name: str, snapshot: str | None) -> str | None:
