@@ -81,3 +81,11 @@ def test_a_freeze_stops_a_removal(tmp_path):
     with closing(World(tmp_path, a_service("app"), tier=Tier.AUTO)) as world:
         world.client().post("/freeze", json={"on": True}).raise_for_status()
         assert roles_that_remove(world) == NOBODY
+
+
+def test_the_journal_names_a_copy_by_its_time_and_keeps_the_id_in_the_detail(tmp_path):
+    with closing(World(tmp_path, a_service("app"), tier=Tier.AUTO)) as world:
+        roles_that_remove(world)
+        entry = world.client().get("/journal?kind=snapshot").json()["items"][0]
+        assert entry["summary"].startswith(f"{entry['actor']} removed the copy of app from 1970-01-01")
+        assert entry["detail"] == {"snapshot": "s1"}

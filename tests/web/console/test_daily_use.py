@@ -40,6 +40,7 @@ def test_actions_are_followed_to_their_end_and_only_those_that_can_work_are_offe
     fleet.run(6)
     assert "Stopped by oncall1" in user.open("/services/web")
     assert set(re.findall(r"kind=(\w+)_service", user.page)) == {"start"}
+    assert "oncall1 keeps web stopped until the override is cleared" in user.open("/activity?topic=journal")
 
 
 def test_grants_during_a_freeze_stay_listed_and_a_card_keeps_its_reason(fleet):

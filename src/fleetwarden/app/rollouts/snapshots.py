@@ -64,7 +64,7 @@ class SnapshotOperations:
             if _is_needed(tx, name, found):
                 message = f"a rollout or a requested rollback of {name} needs this snapshot"
                 raise Conflict(message, code="target_busy", hint=f"fleetwarden rollout status {name}")
-            _journal(tx, caller, name, f"remove the snapshot {snapshot} of {rfc3339(found.at)}")
+            _journal(tx, caller, name, snapshot, f"removed {_named(name, found)}")
 
         self._rules.run("snapshot_removal", caller, lambda _: [command], record)
         keeper.remove_snapshot(service, found)
@@ -81,7 +81,7 @@ class SnapshotOperations:
             if tx.outbox.rollout_of(name) is not None:
                 raise Conflict(f"{name} is being rolled out", code="target_busy", hint="try again after that")
             snapshot = digest([name, tx.now()])[-10:]
-            _journal(tx, caller, name, f"take the snapshot {snapshot}")
+            _journal(tx, caller, name, snapshot, f"started a copy of {name}")
             return snapshot
 
         snapshot = self._rules.run("snapshot_taken", caller, lambda _: [], record)
@@ -89,7 +89,7 @@ class SnapshotOperations:
         return {"service": name, "id": snapshot}
 
     def files(self, caller: Caller, name: str, snapshot: str, path: str) -> responses.SnapshotFiles:
-        keeper, service, found, path = self._opened(caller, name, snapshot, path, "list")
+        keeper, service, found, path = self._opened(caller, name, snapshot, path, "listed")
         listing = keeper.snapshot_files(service, found, path)
         items: Sequence[responses.SnapshotFile] = [
             {
@@ -103,7 +103,7 @@ class SnapshotOperations:
         return {"items": [*items], "total": listing.total}
 
     def export(self, caller: Caller, name: str, snapshot: str, path: str) -> Iterator[bytes]:
-        keeper, service, found, path = self._opened(caller, name, snapshot, path, "export")
+        keeper, service, found, path = self._opened(caller, name, snapshot, path, "exported")
         return keeper.export_snapshot(service, found, path)
 
     def _opened(
@@ -114,8 +114,8 @@ class SnapshotOperations:
         keeper, path = self._keeper(service), posixpath.normpath("/" + path.lstrip("/"))
         if not (found := _find(keeper, service, snapshot)).complete:
             raise Conflict(f"the snapshot {snapshot} is incomplete", hint=f"fleetwarden snapshots list {name}")
-        summary = f"{verb} {path} of the snapshot {snapshot}"
-        self._rules.run("snapshot_read", caller, lambda _: [], lambda tx: _journal(tx, caller, name, summary))
+        deed = f"{verb} {'' if path == '/' else f'{path} in '}{_named(name, found)}"
+        self._rules.run("snapshot_read", caller, lambda _: [], lambda tx: _journal(tx, caller, name, snapshot, deed))
         return keeper, service, found, path
 
     def _service(self, caller: Caller, name: str, role: Role) -> Service:
@@ -140,8 +140,13 @@ def _find(keeper: SnapshotKeeper, service: Service, snapshot: str) -> Snapshot:
     return found
 
 
-def _journal(tx: Tx, caller: Caller, name: str, summary: str) -> None:
-    tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=f"{name}: {summary}", detail={})
+def _named(service: str, snapshot: Snapshot) -> str:
+    return f"the copy of {service} from {rfc3339(snapshot.at)}"
+
+
+def _journal(tx: Tx, caller: Caller, name: str, snapshot: str, deed: str) -> None:
+    summary, detail = f"{caller.person} {deed}", {"snapshot": snapshot}
+    tx.journal.write(topic="snapshot", actor=caller.person, subject=name, summary=summary, detail=detail)
 
 
 def _is_needed(tx: Tx, name: str, snapshot: Snapshot) -> bool:

@@ -13,7 +13,7 @@ from fleetwarden.domain.actions import FOR_S, ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.contract.lifecycle import IntentOperation, ScaleIntent, SignalSummaryRef, intent_id
 from fleetwarden.domain.fleet import DesiredState, Service
-from fleetwarden.domain.identifiers import SECOND, digest
+from fleetwarden.domain.identifiers import SECOND, digest, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState, Override
@@ -107,8 +107,8 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
         actor=request.requested_by,
         subject=request.target,
         severity="warning",
-        summary=f"{request.kind} {request.target} of {request.requested_by} is pinned by override {override.id}: "
-        f"{override.words}",
+        summary=f"{request.requested_by} keeps {request.target} {'' if state else 'at '}{override.words} "
+        + (f"until {rfc3339(override.until)}" if override.until else "until the override is cleared"),
         detail={"override": override.id, "reason": request.reason},
     )
     return override
@@ -126,8 +126,7 @@ def _clear(tx: Tx, override: Override, request: ActionRequest) -> None:
         topic="override",
         actor=request.requested_by,
         subject=request.target,
-        summary=f"{request.kind} {request.target} of {request.requested_by} returns it to its declared state, "
-        f"which ends override {override.id}",
+        summary=f"{request.requested_by} returned {request.target} to its declared state, which ends its override",
         detail={"override": override.id, "how": "cleared", "reason": request.reason},
     )
 
