@@ -55,6 +55,12 @@ def test_a_success_resets_the_streaks_of_its_request_and_of_other_kinds(store, l
     assert [(streak.digest, streak.count) for streak in failing(store, "web")] == [(request(**first).digest(), 1)]
 
 
+def test_a_restart_of_the_whole_service_resets_the_streak_of_each_replica(store, ledger):
+    replica: dict[str, Any] = {"params": {"replica": 0}}
+    ledger((FAILED, 10, replica), (FAILED, 11, replica), (DONE, 20, {"source": "operator"}), (FAILED, 30, replica))
+    assert [streak.count for streak in failing(store, "web")] == [1]
+
+
 def test_dry_runs_unknown_outcomes_and_old_failures_are_ignored(store, ledger):
     ledger((FAILED, 10, {}), (FAILED, 20, {}), (SIMULATED, 30, {}))
     record = store.transact("act", carried_out)

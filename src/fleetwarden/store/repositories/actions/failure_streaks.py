@@ -2,8 +2,9 @@
 
 A repair whose watch failed counts as a failure at the time the watch failed, and a watched restart succeeds only once
 its watch does. The repairs of several replicas replace each other's watches, so one that had to be repeated within
-its window has failed too. A success resets the streak of the same request and of all other kinds on that target:
-a successful start clears earlier restart failures, but restarting one replica does not clear another's.
+its window has failed too. A success resets the streak of the same request and of all other kinds on that target.
+So a successful start clears earlier restart failures, and so does a restart of the whole service. Restarting one
+replica does not clear another's.
 """
 
 from __future__ import annotations
@@ -31,6 +32,12 @@ def _digest_of(watch: sa.FromClause) -> sa.ScalarSelect[str]:
     return (
         sa.select(record.c.request_digest).where(record.c.seq == watch.c.action_seq).correlate(watch).scalar_subquery()
     )
+
+
+def _has_no_params(record: sa.FromClause) -> sa.ColumnElement[bool]:
+    """A request is stored as canonical JSON, so a search of its text works on both databases."""
+    empty: sa.ColumnElement[str] = sa.literal_column("""'"params":{},"reason":'""")
+    return sa.func.replace(record.c.request, empty, sa.literal_column("''")) != record.c.request
 
 
 def _rows() -> Statement:
@@ -68,7 +75,11 @@ def _rows() -> Statement:
             good_at > bad_at,
             good.c.at >= bad.c.at,  # the late verdict on an earlier restart says nothing about this one
             done.c.seq == good.c.action_seq,
-            sa.or_(good.c.kind != bad.c.kind, done.c.request_digest == record.c.request_digest),
+            sa.or_(
+                good.c.kind != bad.c.kind,
+                done.c.request_digest == record.c.request_digest,
+                sa.and_(restarted, _has_no_params(done)),
+            ),
         )
         .select_from(good.outerjoin(shown, shown.c.action_seq == good.c.action_seq), done)
     )
