@@ -37,13 +37,18 @@ class Line(Code):
     LINE_AS_TEXT = auto()  # stored by an earlier release
 
 
-def updated(action: OutboxRecord, release: Release, change: VersionChange, crashes: int, now: Micros) -> ReportLine:
-    """Return the line for an update that has not failed, with the crashes in its watch and its rollout's warnings."""
+def updated(
+    action: OutboxRecord, release: Release, change: VersionChange, crashes: int, now: Micros, *, was_warned: bool
+) -> ReportLine:
+    """Return the line for an update that has not failed, with the crashes in its watch and its rollout's warnings.
+
+    A target that `was_warned` already has those warnings, so its line keeps only the file edit that is now due.
+    """
     service = action.request.target
     has_verdict = release.phase not in (Phase.UNVERIFIED, Phase.WATCHING)
     code = Line.LINE_UPDATED if has_verdict else Line.LINE_UPDATED_WITHOUT_VERDICT
     notes = (note.shortened(TEXT_MAX) for note in warnings_of(action.rollout) if note.code != Note.TAG_WRITTEN)
-    advice = tuple(map(_after_watch, notes))
+    advice = tuple(_after_watch(note) for note in notes if not was_warned or note.code == Note.EDIT_FILE_AFTER_WATCH)
     reason = code.of(service=service, change=change.text, version=change.after, crashes=crashes or None, advice=advice)
     link = _link(change)
     return ReportLine(topic=Topic.UPDATED, service=service, at=now, reason=reason, link=link, release=release.number)

@@ -16,6 +16,7 @@ from fleetwarden.domain.messages.model import IncidentEnded, Report
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.releases.versions import UNSAVED
 from fleetwarden.domain.updates.model import UpdateState
 
 __all__ = ["review"]
@@ -64,7 +65,10 @@ def _verdict(draft: Draft, story: Waiting, is_overdue: bool) -> bool:
     if release.phase is not Phase.CANCELLED:
         change = draft.records.change(story.service, release)
         crashes = draft.records.watch(release.watch_seq).crashes if release.watch_seq else 0
-        draft.agenda = draft.agenda.with_line(lines.updated(action, release, change, crashes, draft.now))
+        was_killed = action.outcome is not None and UNSAVED in action.outcome.evidence  # its notice is a warning
+        was_warned = was_killed and draft.wants(story.service, "warning", NoticeKind.ACTION)
+        line = lines.updated(action, release, change, crashes, draft.now, was_warned=was_warned)
+        draft.agenda = draft.agenda.with_line(line)
     return True
 
 
