@@ -6,7 +6,7 @@ import re
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Remedy
+from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Output, Remedy
 from fleetwarden.testing.substrate import Delivery
 from fleetwarden.web.console import formatting
 from tests.web.console.world import outside_details, text_of
@@ -151,6 +151,17 @@ def test_a_step_leads_to_its_page(fleet, action, kind, ref, shown):
     user.open(seed(fleet, NextStep(action=action, label="the logs", command="", service="web", kind=kind, ref=ref)))
     assert shown in user.follow("the logs")
     assert fleet.calls() == []
+
+
+@pytest.mark.parametrize(
+    ("failed", "label", "shown"), [("2", "failed run's output", "no such column"), ("1", "the logs", "are masked")]
+)
+def test_the_logs_of_a_version_that_was_undone_are_the_incidents_output(fleet, failed, label, shown):
+    fleet.start(web={"version": "1"})
+    step = NextStep(action=Remedy.INSPECT, label="Read its logs", command="", service="web")
+    seed(fleet, step, output=Output(service="web", replica="0", version=failed, lines=("no such column",)))
+    (user := fleet.user()).open("/incidents")
+    assert shown in user.follow(label)
 
 
 def test_steps_that_no_longer_apply_are_left_out_and_a_merged_incident_leads_on(fleet):

@@ -112,11 +112,26 @@ class Steps:
         return step
 
     def _pending(self, step: IncidentStep) -> list[Item]:
-        visit = self._visit
-        if not step["ref"] and "approvals" not in self._incident:
-            self._incident = visit.plane.components.incidents.views.show(visit.caller, self._incident["id"])
-        ids = [step["ref"]] if step["ref"] else self._incident["approvals"]
-        return [visit.pending[each] for each in ids if each in visit.pending]
+        ids = [step["ref"]] if step["ref"] else self._detail()["approvals"]
+        return [self._visit.pending[each] for each in ids if each in self._visit.pending]
+
+    def _detail(self) -> Item:
+        """The incident with the fields that a list leaves out."""
+        if "approvals" not in self._incident:
+            self._incident = self._visit.plane.components.incidents.views.show(self._visit.caller, self._incident["id"])
+        return self._incident
+
+    def _kept_output(self, name: str) -> list[Button]:
+        """The button to the incident's output, if another version runs now: the logs would be that version's."""
+        output, fleet = self._detail()["output"], self._visit.plane.fleet
+        if not (output and output["service"] == name and output["version"] and fleet.declares(name)):
+            return []
+        running = {each["version"] for each in fleet.service(self._visit.caller, name)["instances"]}
+        if output["version"] in running:
+            return []
+        return [
+            Button(label="Open the failed run's output", page=f"/incidents/{self._incident['id']}#output", about=name)
+        ]
 
     def _freezes(self, step: IncidentStep) -> Sequence[Item]:
         name = self._service(step)
@@ -152,7 +167,9 @@ class Steps:
         if action is Remedy.APPROVE:
             return self._approval(card, step, look)
         if action is Remedy.INSPECT or step["verb"] == Verb.ABORT:
-            buttons = buttons_of(visit, Verb(step["verb"] or Verb.LOGS), name, step["record"], self._reason)
+            verb = Verb(step["verb"] or Verb.LOGS)
+            buttons = self._kept_output(name) if verb is Verb.LOGS else []
+            buttons = buttons or buttons_of(visit, verb, name, step["record"], self._reason)
             buttons = [each if each.form else replace(each, look=look) for each in buttons]
             return replace(card, lines=[step["label"]], buttons=buttons, command="" if buttons else step["command"])
         group = None if action is Remedy.CLEAR_BREAKER else visit.plane.fleet.group_of(name)
