@@ -10,6 +10,7 @@ from tests.acceptance.cli.browser import check_layout, chromium_page, sign_in
 from tests.acceptance.cli.console_tour import OUTPUT, POLICY, tokens_of, tour
 
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.deep]
+WIDE_POLICY = POLICY.replace("tier: auto", "tier: auto, blast_radius: {max_targets: 20, window_s: 60}")
 
 
 def declare(world, names):
@@ -20,7 +21,7 @@ def declare(world, names):
 
 def start(world, names):
     declare(world, names)
-    world.write("policy.yml", POLICY.replace("tier: auto", "tier: auto, blast_radius: {max_targets: 20, window_s: 60}"))
+    world.write("policy.yml", WIDE_POLICY)
     plane = world.up(DEPLOY_WATCH_WINDOW="2", DEPLOY_WATCH_POLL="1")
     world.wait_until_up(*names)
     return plane
@@ -52,3 +53,23 @@ def test_twelve_services_fit_a_desktop_and_no_page_outlives_its_service_or_plane
         page.goto("/")
         world.planes[-1].ends(signal.SIGTERM)
         expect(page.locator("#offline")).to_be_visible()
+
+
+def test_long_names_and_the_group_filter_are_shown_whole(world):
+    names = [f"a-very-long-service-name-for-invoice-rendering-gateway-{number}" for number in range(7)]
+    process = {"command": ["sleep", "900"]}
+    services = [
+        {"name": name, "group": f"g{place % 2}", "process": process} for place, name in enumerate([*names, "web"])
+    ]
+    world.write("fleet.yml", json.dumps({"version": 1, "groups": {"g0": {}, "g1": {}}, "services": services}))
+    world.write("policy.yml", WIDE_POLICY)
+    plane = world.up()
+    world.wait_until_up(*names)
+    with chromium_page(plane.url) as page:
+        sign_in(page, plane.token)
+        for width in (1280, 390):
+            page.set_viewport_size({"width": width, "height": 800})
+            name = page.locator(f"#service-{names[0]} .name span").last
+            assert name.evaluate("(each) => each.scrollWidth <= each.clientWidth")
+            assert page.locator("#group").bounding_box()["width"] >= 100
+        check_layout(page, "long-names")
