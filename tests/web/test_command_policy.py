@@ -28,8 +28,7 @@ EXEMPT = {
     ],
 }
 FORMS = {
-    "/page/service": [{"change": change} for change in ("clear", "adopt", "revert", "dismiss")]
-    + [{"change": "override", "replicas": "1"}],
+    "/page/service": [{"change": change} for change in ("clear", "adopt", "revert", "dismiss")],
     "/page/snapshot": [{"remove": "0123456789"}],
     "/page/rollout": [{"command": command} for command in ("pause", "resume", "promote", "abort")],
     "/page/freeze": [{"on": "yes"}, {"on": "no"}, {"on": "yes", "what": "group:front"}],

@@ -116,7 +116,6 @@ def test_a_duration_cannot_end_an_override_that_a_person_has_set_for_good(autosc
     [
         ({"action": "scale", "replicas": 3}, "the count stays at 3 until somebody clears the override"),
         ({"action": "stop"}, "web stays stopped until somebody starts it"),
-        ({"action": "scale", "replicas": 3, "duration": "1h"}, "web is not autoscaled"),
         ({"action": "scale", "replicas": 3, "duration": "soon"}, "invalid duration: 'soon'"),
         ({"action": "stop", "duration": "1h"}, "a stop takes no duration"),
     ],

@@ -1,5 +1,6 @@
 """Actions are followed to their end, mistakes lose nothing, and no page is a dead end or says what is false."""
 
+import json
 import re
 
 import pytest
@@ -137,3 +138,15 @@ def test_the_restart_of_a_crashing_service_is_no_rollout_and_reddens_its_hour(fl
     user = fleet.user()
     assert "no failure so far" not in user.open("/services/web")
     assert fleet.plane.strips.of(ADMIN, ["web"])["web"][-1] == "down"
+
+
+def test_a_timed_scale_is_confirmed_in_one_step_and_ends_no_decision_of_another_person(fleet):
+    policy = {"defaults": {"tier": "approval_required"}, "options": {"allow_self_approval": True}}
+    fleet.write("policy.yml", json.dumps({"version": 1, **policy}))
+    fleet.start(web={"replicas": 2})
+    user, page = fleet.user(), "/propose?kind=scale_service&target=web&replicas=3&for=1h"
+    assert "then the declared count applies again" in user.open(page)
+    user.press("Scale")
+    assert (fleet.run(10), list(fleet.pending())) == (3, [])
+    assert "would end override" not in user.open(page)
+    assert "would end override" in fleet.user().open(page)

@@ -238,3 +238,16 @@ def test_a_deploy_offers_known_images_and_shows_a_refusal_without_its_code(fleet
     assert ("invalid version" in shown, "unknown_version" in shown) == (True, False)
     offered = re.findall(r'<option value="([^"]+)"', user.page)
     assert (offered[0], len(offered)) == (new, 2)
+
+
+def test_a_timed_scale_returns_to_the_earlier_count_if_none_is_declared(fleet):
+    fleet.start(entries={"web": {"docker": {"compose": {"project": "shop", "service": "web"}}}})
+    user = signed_in(fleet, "admin")
+    for count in (3, 4):  # the second scale replaces the override that keeps the earlier count
+        user.open(f"/propose?kind=scale_service&target=web&replicas={count}&for=1h")
+        user.press("Scale")
+        fleet.run(10)
+        assert len(fleet.substrate.instances("web")) == count
+        fleet.run(3610, step=1805)
+        fleet.run(10)
+        assert len(fleet.substrate.instances("web")) == 1

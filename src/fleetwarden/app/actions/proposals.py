@@ -22,7 +22,7 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.application_reports import parts_of, reported
 from fleetwarden.controllers.state.desired import effective_configuration
-from fleetwarden.controllers.state.overrides import describe_pin, effect_of_pin
+from fleetwarden.controllers.state.overrides import describe_pin, effect_of_pin, may_expire_over
 from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.domain.actions import (
@@ -324,7 +324,7 @@ class ProposalOperations:
                 hint="propose start_service, which takes a count",
             )
         if kind == Kind.SCALE and FOR_S in params:
-            self._store.read(lambda tx: _check_duration(tx, service))
+            self._store.read(lambda tx: _check_duration(tx, service, caller.person))
         check_count(service, params.get("replicas"), self._configuration.current().fleet)
         seen = self._seen(service)
         need = PlannedAction(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
@@ -457,21 +457,23 @@ def _check(kind: str) -> None:
         )
 
 
-def _check_duration(tx: Tx, service: Service) -> None:
-    """Raise Refused unless the end of the scale's override would do nothing but resume autoscaling."""
-    if service.scaling is None:
-        raise Refused(
-            f"nothing was proposed: {service.name} is not autoscaled, so its scale takes no duration",
-            code="not_autoscaled",
-            hint=f"leave the duration out, or run fleetwarden override set {service.name} --replicas N --for SPAN",
-        )
-    for override in tx.service_overrides.standing([service.name]):
-        if override.until is None:
+def _check_duration(tx: Tx, service: Service, person: str) -> None:
+    """Raise Refused if the scale's expiry would also end another decision, an effect that policy has not judged."""
+    override, wish = next(iter(tx.service_overrides.standing([service.name])), None), service.count_wish
+    if override is not None:
+        ends_early = override.until is not None and service.scaling is None and override.by != person
+        if ends_early or not may_expire_over(override, service):
             raise Refused(
                 f"nothing was proposed: a scale with a duration would end override {override.id} of {override.by}",
                 code="overridden",
-                hint=f"leave the duration out, or first run fleetwarden override clear {service.name}",
+                hint=f"leave the duration out, or first run {command_of(Verb.CLEAR_OVERRIDE, service.name)}",
             )
+    elif wish is not None and service.scaling is None and not service.replicas_unmanaged:
+        raise Refused(
+            f"nothing was proposed: a scale with a duration would end the count that is kept by {wish.words}",
+            code="overridden",
+            hint=f"leave the duration out, or first run {command_of(Verb.REASSERT, service.name)}",
+        )
 
 
 def _is_update(kind: str, params: Mapping[str, JsonValue]) -> bool:

@@ -17,7 +17,7 @@ from fleetwarden.app.plugins.substrates import check_count
 from fleetwarden.app.responses import overrides as responses
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.desired import effective_configuration, end_drift, resolve_drift
-from fleetwarden.controllers.state.earlier_counts import count_before, remember_count, return_to_count
+from fleetwarden.controllers.state.earlier_counts import earlier_count, remember_count, return_to_count
 from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.actions import Kind
@@ -126,11 +126,12 @@ class OverrideOperations:
             goals = override_goals(replicas, wanted)
             if until is not None:  # its expiry does not bring back the override that it replaces
                 goals |= goals_of(service) - self._commands.goals(tx, name)
-            earlier = self._earlier_count(tx, service)
+            seen = self._observed(name)
+            earlier = earlier_count(tx, service, None if seen is None else seen.total)
             with self._commands.authoring(tx, caller, name, also=goals):
                 created = tx.service_overrides.put(draft)
                 ended = resolve_drift(tx, created)
-            if until is not None and replicas is not None and earlier is not None and service.count_as_found:
+            if until is not None and replicas is not None and earlier is not None:
                 remember_count(tx, created, earlier)
             note_override(tx, service, created)
             expiry = "" if until is None else f" until {rfc3339(until)}"
@@ -167,13 +168,6 @@ class OverrideOperations:
         if seen is not None and (seen.total or effective.desired is DesiredState.RUNNING):
             return seen.total
         return effective.replicas
-
-    def _earlier_count(self, tx: Tx, service: Service) -> int | None:
-        """The count to return to after a timed override, if known. One that replaces another keeps that one's."""
-        remembered = [count_before(tx, each) for each in tx.service_overrides.standing([service.name])]
-        baseline, seen = tx.baselines.of(service.name), self._observed(service.name)
-        counts = (*remembered, baseline and baseline.replicas, seen and seen.total)
-        return next((count for count in counts if isinstance(count, int)), None)
 
     def _refuse_over_quota(self, tx: Tx, service: Service, replicas: int | None) -> None:
         """A count that the contract always denies would only stop the autoscaler, and leave the count where it is."""

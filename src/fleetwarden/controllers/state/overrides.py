@@ -8,6 +8,7 @@ Its revision supersedes waiting intents; an action that is already running finis
 from __future__ import annotations
 
 from fleetwarden.controllers.state.desired import end_drift, resolve_drift
+from fleetwarden.controllers.state.earlier_counts import earlier_count, lacks_count, remember_count
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import FOR_S, ActionRequest, Kind, LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
@@ -22,7 +23,7 @@ from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 from fleetwarden.presentation.times import spelled
 
-__all__ = ["describe_pin", "effect_of_pin", "may_pin", "note_override", "pin_override"]
+__all__ = ["describe_pin", "effect_of_pin", "may_expire_over", "may_pin", "note_override", "pin_override"]
 
 _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 
@@ -67,6 +68,11 @@ def may_pin(request: ActionRequest) -> bool:
     return request.holds and not request.dry_run and request.kind in (Kind.SCALE, Kind.STOP, Kind.START)
 
 
+def may_expire_over(override: Override, service: Service) -> bool:
+    """Whether a timed scale may replace this override. One without an expiry may go only if its count comes back."""
+    return override.until is not None or (lacks_count(service) and override.state is None)
+
+
 def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
     """Write the override that pins an operator's request, or return None if none is needed.
 
@@ -89,7 +95,8 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
             _clear(tx, before, request)
         return None
     # An expiry must not end an override without one, which may have been set since the request.
-    expires = FOR_S in request.params and (before is None or before.until is not None)
+    expires = FOR_S in request.params and (before is None or may_expire_over(before, service))
+    earlier = earlier_count(tx, service, request.evidence.facts.get("total")) if expires else None
     override = tx.service_overrides.put(
         OverrideDraft(
             service=request.target,
@@ -100,6 +107,8 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
             until=tx.now() + int(request.params[FOR_S]) * SECOND if expires else None,
         )
     )
+    if earlier is not None:
+        remember_count(tx, override, earlier)
     resolve_drift(tx, override)
     note_override(tx, service, override)
     tx.journal.write(
@@ -156,7 +165,9 @@ def effect_of_pin(request: ActionRequest, service: Service) -> str:
         return ""
     effect = "autoscaling stops" if service.scaling is not None else f"the count stays at {count}"
     if type(for_s := request.params.get(FOR_S)) is int:
-        return f"{effect} for {spelled(for_s)}, counted from the start of the action"
+        back = "the earlier" if lacks_count(service) else "the declared"
+        after = "" if service.scaling is not None else f"; then {back} count applies again"
+        return f"{effect} for {spelled(for_s)}, counted from the start of the action{after}"
     return f"{effect} until somebody clears the override"
 
 

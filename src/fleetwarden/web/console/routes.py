@@ -41,7 +41,6 @@ from fleetwarden.web.console.browser import (
 from fleetwarden.web.console.frame import FOLLOW
 from fleetwarden.web.console.holds import scope_of
 from fleetwarden.web.console.requests import action_of, duration_of
-from fleetwarden.web.console.visit import whole_number
 
 __all__ = ["router"]
 
@@ -273,14 +272,9 @@ def _propose(request: Request, caller: Caller, form: Form) -> Followed:
 
 @_form("/page/service")
 def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
-    """Set or clear a service's override, adopt or revert its drift, or dismiss its alerts."""
+    """Clear a service's override, adopt or revert its drift, or dismiss its alerts."""
     plane, name, reason = plane_of(request), form.get("target", ""), _reason(form)
     match form.get("change"):
-        case "override":
-            replicas, for_s = whole_number(form, "replicas") if form.get("replicas") else None, duration_of(form)
-            made = plane.wishes.put_override(caller, name, replicas=replicas, state=None, for_s=for_s, reason=reason)
-            until = f" until {made['until']}" if made["until"] else ""
-            return f"{name} is to have {counted(replicas or 0, 'replica')}{until}. The scale may need approval."
         case "clear":
             plane.wishes.clear_override(caller, name, reason=reason)
             return f"The override of {name} was cleared."

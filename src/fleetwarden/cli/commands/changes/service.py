@@ -74,7 +74,7 @@ def scale(
     replicas: Annotated[int, typer.Argument(metavar="REPLICAS", min=0, help="Replica count.")],
     for_s: Annotated[
         float | None,
-        typer.Option("--for", metavar="SPAN", parser=Duration, help="Resume autoscaling after this time, such as 1h."),
+        typer.Option("--for", metavar="SPAN", parser=Duration, help="Undo the scale after this time, such as 1h."),
     ] = None,
     reason: Reason = REASON,
     wait: Wait = False,

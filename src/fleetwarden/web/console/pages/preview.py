@@ -8,12 +8,11 @@ from typing import Any, NamedTuple
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses import core
-from fleetwarden.domain.actions import FOR_S, Kind
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.labels import act
-from fleetwarden.presentation.times import spelled
 from fleetwarden.web.api.errors import status_of
 from fleetwarden.web.console import formatting, holds
 from fleetwarden.web.console.browser import describe_error
@@ -32,7 +31,6 @@ _REFUSAL_PREFIX = re.compile(r"^nothing was proposed: (?:[a-z_]+: )?")  # a subs
 class Confirmation(NamedTuple):
     """The form that makes the request."""
 
-    form: str
     fields: Mapping[str, object]
     label: str
     needs_reason: bool
@@ -120,27 +118,21 @@ def _copied_at(visit: Visit, name: str, snapshot: str | None) -> str | None:
 
 def _judged(visit: Visit, action: Action, *, break_glass: bool) -> Values:
     plane, caller, name = visit.plane, visit.caller, action["target"]
-    declared, params = plane.fleet.declaration(name), dict(action["params"])
-    # Only an autoscaled service's scale takes a duration. Another gets an override, whose scale policy then judges.
-    override_s = params.pop(FOR_S, None) if declared is not None and declared.scaling is None else None
-    asked: Action = {**action, "params": params}
-    found = plane.proposing.preview(caller, **asked, break_glass=break_glass)
+    params = action["params"]
+    found = plane.proposing.preview(caller, **action, break_glass=break_glass)
     if action["kind"] == Kind.DEPLOY and not digest_in(version := params.get("version", "")):
         visit.names.pop(version, None)  # the tag may have moved
     verdict, role = found["verdict"], Role.ADMIN if break_glass else Role.OPERATOR
-    glass_helps = verdict in ("deny", "queue_approval") and not (break_glass or override_s)
-    glass_helps = glass_helps and plane.proposing.preview(caller, **asked, break_glass=True)["verdict"] not in (
+    glass_helps = verdict in ("deny", "queue_approval") and not break_glass
+    glass_helps = glass_helps and plane.proposing.preview(caller, **action, break_glass=True)["verdict"] not in (
         "deny",
         verdict,
     )
     facts = dict(formatting.essentials(found))
-    if override_s:
-        count = "present" if declared is not None and declared.count_as_found else "declared"
-        facts["Lasts"] = f"for {spelled(override_s)}; then it returns to the {count} count"
-    elif found["held"] and not found["lasts"]:
+    if found["held"] and not found["lasts"]:
         facts["Lasts"] = "an override keeps any difference from the files until it is cleared"
     dependants = plane.fleet.dependants(caller, name) if formatting.stops(found) else []
-    may, alone = caller.may(role, found["group"]), not override_s and _approves_alone(visit, found)
+    may, alone = caller.may(role, found["group"]), _approves_alone(visit, found)
     quarantined = holds.quarantines_of(visit, name)
     return {
         "title": formatting.title_of(found),
@@ -149,9 +141,7 @@ def _judged(visit: Visit, action: Action, *, break_glass: bool) -> Values:
         "verdict": _verdict(found, alone=alone, self_approval=visit.status["policy"]["allow_self_approval"])
         if may
         else Badge("quiet", f"You cannot do this: {missing_role(role, found['group'])}.", "ban"),
-        "confirmation": _confirmation(visit, action, found, override_s, alone=alone)
-        if may and verdict != "deny"
-        else None,
+        "confirmation": _confirmation(visit, action, found, alone=alone) if may and verdict != "deny" else None,
         "glass": "" if not glass_helps else "offered" if caller.may(Role.ADMIN) else "mentioned",
         "holds": [holds.quarantine_card(visit, name, list(quarantined))]
         if params.get("version") in quarantined
@@ -183,7 +173,7 @@ def _verdict(found: Item, *, alone: bool, self_approval: bool) -> Badge:
     return Badge("good", f"Policy allows you to do this.{dry_run}", "check")
 
 
-def _confirmation(visit: Visit, action: Action, found: Item, override_s: int | None, *, alone: bool) -> Confirmation:
+def _confirmation(visit: Visit, action: Action, found: Item, *, alone: bool) -> Confirmation:
     """A reason is required only where another person reads it, or to break glass."""
     break_glass, incident, given = visit.text("break_glass") == "yes", visit.text("incident"), action["params"]
     waits = found["verdict"] == "queue_approval" and not alone
@@ -192,10 +182,8 @@ def _confirmation(visit: Visit, action: Action, found: Item, override_s: int | N
     fields["usual_reason"] = "" if break_glass or (waits and not incident) else usual_reason
     verb = "Update" if given.get("update") else "Restore" if "snapshot" in given else act(found["kind"]).capitalize()
     label = "Request approval" if waits else "Break glass" if break_glass else verb
-    if override_s:
-        return Confirmation("/page/service", fields | {"change": "override"}, label, not fields["usual_reason"])
     fields |= {"kind": found["kind"], "key": found["key"], "approve": "yes" * alone, "break_glass": "yes" * break_glass}
     fields |= {"data": given.get("data", ""), "update": "yes" * bool(given.get("update"))}
     # The default rollback takes its application along, which one that names its version may not.
     fields["as_default"] = "yes" * (found["kind"] == Kind.ROLLBACK and not given.keys() & {"version", "definition"})
-    return Confirmation("/page/propose", fields, label, not fields["usual_reason"])
+    return Confirmation(fields, label, not fields["usual_reason"])
