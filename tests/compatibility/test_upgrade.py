@@ -21,6 +21,17 @@ services:
 *EARLIER, LATEST = RELEASES
 # The released plane loses the acknowledgement of a restart, and does not get to settle it.
 RELEASED_PLANE = """
+import ctypes, os, signal
+
+def syscall(*arguments):
+    if (result := ctypes.CDLL(None, use_errno=True).syscall(*arguments)) < 0:
+        raise OSError(ctypes.get_errno(), "a pidfd call failed")
+    return result
+
+# Releases up to 0.3.0 need these, and some builds of Python lack them.
+vars(os).setdefault("pidfd_open", lambda pid: syscall(434, pid, 0))
+vars(signal).setdefault("pidfd_send_signal", lambda pidfd, number: syscall(424, pidfd, int(number), None, 0))
+
 from fleetwarden import cli
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
 try:
