@@ -29,7 +29,7 @@ def syscall(*arguments):
     return result
 
 # Releases up to 0.3.0 need these, and some builds of Python lack them.
-vars(os).setdefault("pidfd_open", lambda pid: syscall(434, pid, 0))
+vars(os).setdefault("pidfd_open", lambda pid, flags=0: syscall(434, pid, flags))
 vars(signal).setdefault("pidfd_send_signal", lambda pidfd, number: syscall(424, pidfd, int(number), None, 0))
 
 from fleetwarden import cli
