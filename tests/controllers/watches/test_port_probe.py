@@ -102,7 +102,7 @@ def test_a_release_with_data_is_left_running_and_is_kept_once_its_port_opens(sit
     [incident] = site.client("admin").get("/api/fleet/incidents").json()["items"]
     assert f"approvals grant {approval.id}" in str(incident)
     notices = site.store.read(lambda tx: tx.journal.list(Page(limit=100)))
-    assert any("2 failed, and does not answer" in each.summary for each in notices if each.severity == "critical")
+    assert any("2 failed, and does not serve" in each.summary for each in notices if each.severity == "critical")
     ports.of["2"] = OPEN
     site.until(lambda: phase(site) is Phase.KEPT and not site.pending(), step=5)
     assert site.quarantined() == []

@@ -70,6 +70,7 @@ def issued(folder):
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=folder / "ca.pem")
     tls.load_cert_chain(folder / "cert.pem", folder / "key.pem")
     tls.verify_mode = ssl.CERT_REQUIRED
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as on Docker's side
     return tls
 
 
