@@ -30,7 +30,7 @@ def syscall(*arguments):
 
 # Releases up to 0.3.0 need these, and some builds of Python lack them.
 vars(os).setdefault("pidfd_open", lambda pid, flags=0: syscall(434, pid, flags))
-vars(signal).setdefault("pidfd_send_signal", lambda pidfd, number: syscall(424, pidfd, int(number), None, 0))
+vars(signal).setdefault("pidfd_send_signal", lambda pidfd, number, *_: syscall(424, pidfd, int(number), None, 0))
 
 from fleetwarden import cli
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
