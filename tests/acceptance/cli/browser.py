@@ -42,6 +42,12 @@ def sign_in(page, token, path="/"):
     page.locator("#live").wait_for()
 
 
+def sign_out(page):
+    """Leave the page first, since a live one would go to the sign-in form by itself."""
+    page.goto("about:blank")
+    page.context.clear_cookies()
+
+
 def tap(page, name, role="button"):
     """Tap a control that is in view without scrolling."""
     control = page.get_by_role(role, name=name).filter(visible=True).first

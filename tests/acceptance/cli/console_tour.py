@@ -4,7 +4,7 @@ import re
 
 from playwright.sync_api import expect
 
-from tests.acceptance.cli.browser import check_layout, chromium_page, sign_in
+from tests.acceptance.cli.browser import check_layout, chromium_page, sign_in, sign_out
 
 MARKUP = "<img src=x onerror=alert(1)>"
 OUTPUT = f"seq 700; echo 'listening {MARKUP}'"
@@ -32,7 +32,7 @@ def tour(url, token_of, name, label):
             assert (page.evaluate(FIRST_LOAD_BYTES) < 250_000, page.evaluate(UNREACHABLE)) == (True, []), path
             check_layout(page, f"{label}-{path.replace('/', '-') or 'fleet'}")
         for role in ("viewer", "operator:another-team"):
-            page.context.clear_cookies()
+            sign_out(page)
             sign_in(page, token_of(role), f"/services/{name}/policy")
             expect(page.locator("#answers")).to_contain_text("You: not allowed")
             for path in ("", f"services/{name}", f"services/{name}/logs", "updates", "inbox"):

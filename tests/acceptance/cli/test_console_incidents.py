@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
-from tests.acceptance.cli.browser import PHONE, check_layout, chromium_page, sign_in, tap
+from tests.acceptance.cli.browser import PHONE, check_layout, chromium_page, sign_in, sign_out, tap
 from tests.acceptance.cli.world import AUTO, eventually
 
 pytestmark = [pytest.mark.needs("chromium"), pytest.mark.deep]
@@ -134,8 +134,8 @@ def test_a_link_from_another_site_through_a_proxy_sub_path(world, stripped):
                 expect(page.locator("#banners")).to_contain_text("Frozen")
                 assert world.run("freeze", "off").code == 0
                 expect(page.locator("#banners")).not_to_contain_text("Frozen")
-                page.context.clear_cookies()
                 assert failed == []
+                sign_out(page)
                 sign_in(page, plane.token, plane.url)
                 page.get_by_role("link", name="web", exact=True).click()
                 expect(page.locator("#plot canvas")).to_be_visible()

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.acceptance.cli.browser import PHONE, check_layout, tap
+from tests.acceptance.cli.browser import PHONE, check_layout, sign_out, tap
 from tests.acceptance.cli.test_console_updates import console
 from tests.registries import FakeRegistry
 from tests.web.console.applications import Applications
@@ -38,7 +38,7 @@ def test_no_page_overflows_and_an_update_is_approved_without_scrolling(fleet):
         page.locator("#ended").get_by_text("Deploy wiki-web 1.1.0: approved").wait_for()
         assert page.goto("/services/" + "x" * 60).status == 404
         check_layout(page, "refused", every_view=True)
-        page.context.clear_cookies()
+        sign_out(page)
         page.goto("/")
         page.get_by_label("Token").wait_for()
         check_layout(page, "login", every_view=True)

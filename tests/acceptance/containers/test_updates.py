@@ -149,7 +149,8 @@ def test_a_broken_image_reaches_one_of_twenty_applications(world, rig, registry,
     before = dict(zip(rig.names(), rig.started(*rig.names()), strict=True))
     update(world, registry, "2", command=f"sleep 4; {CRASHES}")
     await_states(world, "failed")
-    eventually(lambda: finished(world, "rollback_service") == ["succeeded"])
+    assert finished(world, "deploy_service") == ["failed"]  # it never listens, so its own rollout undoes it
+    eventually(lambda: world.ask("/incidents")["items"])
     check(world)
     assert len([name for name, started in before.items() if rig.started(name) != [started]]) == 1
     assert (len(finished(world, "deploy_service")), len(world.ask("/incidents")["items"])) == (1, 1)
@@ -200,7 +201,7 @@ def test_an_expired_login_on_swarm_quarantines_nothing_and_holds_the_next_update
     manage(world, source="swarm", watch=WATCH | {"window_s": 20})
     update(world, registry, "2")
     wait_for(lambda: finished(world, "rollback_service") == ["succeeded"], lambda: world.run("history", "web").out)
-    notices = str(world.ask("/journal?kind=notice"))
+    notices = str([each["summary"] for each in world.ask("/journal?kind=notice")["items"]])
     assert ("registry_auth: true" in notices, "quarantine" in notices) == (True, False), notices
     eventually(lambda: world.ask("/services/web")["status"] == "up")
     registry.push("shop", "latest", "3")

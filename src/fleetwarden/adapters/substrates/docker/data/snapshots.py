@@ -216,9 +216,13 @@ class Snapshots:
 
     def _stop(self, operation: Operation) -> None:
         """A reboot would start a container under the policy `always`, also on half of a restore."""
+        request = operation.call.request
+        leads = self._application is None or self._application.names[0] == request.target
+        can_be_held = request.kind == Kind.DEPLOY and leads and self._rollout.halt is None
         for container in self._old:
             if container.alive:
-                hooks.pre_stop(operation, container)
+                is_first = container is self._old[0]
+                hooks.pre_stop(operation, container, may_refuse=can_be_held and is_first and container.serving)
                 stop_once_saved(operation, container)
             if container.restarts:
                 recreate.set_restart_policy(operation, container, "no")
