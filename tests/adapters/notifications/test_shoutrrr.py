@@ -2,9 +2,10 @@
 
 import pytest
 
+from fleetwarden.adapters.notifications.apprise_channel import AppriseService
 from fleetwarden.adapters.notifications.shoutrrr import Untranslatable, translate
 
-apprise = pytest.importorskip("apprise")
+pytest.importorskip("apprise")
 HOOK = ("T0AAAAAAA", "B0BBBBBBB", "abcdefghijklmnopqrstuvwx")
 ADDRESSES = "from=me@a.example&to=x@b.example"
 MAIL = "smtp://me%40a.example:p%26%2B%20w@mail.example:{}/?fromAddress=me@a.example&toAddresses=x@b.example,y@b.example"
@@ -104,7 +105,7 @@ MAIL = "smtp://me%40a.example:p%26%2B%20w@mail.example:{}/?fromAddress=me@a.exam
     ],
 )
 def test_a_url_keeps_its_destination(url, service, fields):
-    plugin = apprise.Apprise.instantiate(translate(url).url)
+    plugin = AppriseService.of("phone", translate(url).url)._plugin
     assert type(plugin).__name__ == f"Notify{service}"
     assert {name: getattr(plugin, name) for name in fields} == fields
 

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from fleetwarden.adapters.notifications import pagers
 from fleetwarden.adapters.notifications.markup import renders_markup, without_markup
 from fleetwarden.adapters.notifications.posting import REJECTIONS
+from fleetwarden.adapters.notifications.tls_choice import DISABLE_TLS, needs_tls
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.notifications.fitting import fit, without_links
 from fleetwarden.domain.notifications.grouping import CRITICAL
@@ -31,11 +32,11 @@ __all__ = ["AppriseService", "library_problem"]
 SAID_MAX = 300  # characters of Apprise log output
 _TYPES: Mapping[str, str] = {"critical": "failure", "error": "failure", "warning": "warning", "info": "info"}
 _LIBRARY = "apprise"
-_NTFY = "NotifyNtfy"
+_NTFY, _MAIL = "NotifyNtfy", "NotifyEmail"
 _COMMON = {  # scheme: module and class
     "discord": ("discord", "NotifyDiscord"),
     "gotify": ("gotify", "NotifyGotify"),
-    "mailto": ("email", "NotifyEmail"),
+    "mailto": ("email", _MAIL),
     "ntfy": ("ntfy", _NTFY),
     "pover": ("pushover", "NotifyPushover"),
     "slack": ("slack", "NotifySlack"),
@@ -90,7 +91,8 @@ def _parse_alone(library: Any, url: str) -> tuple[dict[str, Any], Any] | None:
 class AppriseService:
     """A target's URL, parsed by Apprise into `options` and a `plugin`. It sends one message, unless it `logs_in`."""
 
-    def __init__(self, name: str, url: str, options: dict[str, Any], plugin: Any) -> None:
+    def __init__(self, name: str, url: str, options: dict[str, Any], plugin: Any, advice: str = "") -> None:
+        self._advice = advice  # for a message that the service has not accepted
         self._name = name
         self.url = url
         self._options = options
@@ -105,6 +107,14 @@ class AppriseService:
     @classmethod
     def of(cls, name: str, url: str) -> Self:
         """Raises Misconfigured if Apprise is missing or cannot use the URL."""
+        service = cls._as_written(name, url)
+        if not service.lacks_tls:
+            return service
+        advice = f" (it is sent with TLS: if that server has none, add {DISABLE_TLS}=yes to the URL's options)"
+        return cls._as_written(name, url.replace("://", "s://", 1), advice)
+
+    @classmethod
+    def _as_written(cls, name: str, url: str, advice: str = "") -> Self:
         library = _library()
         with _Listening(library) as captured:
             options, plugin = _parse_alone(library, url) or (None, library.Apprise.instantiate(url))
@@ -114,7 +124,22 @@ class AppriseService:
                     "Apprise documents for that service, or as https://HOST/PATH for a webhook"
                 )
         options = options or library.plugins.url_to_dict(url)
-        return cls(name, url, {**options, "tags": library.utils.parse.parse_list(options.get("tags"))}, plugin)
+        return cls(name, url, {**options, "tags": library.utils.parse.parse_list(options.get("tags"))}, plugin, advice)
+
+    @property
+    def lacks_tls(self) -> bool:
+        """Whether its scheme would send in clear text what needs TLS, and has a twin with TLS.
+
+        A feed for programs names its protocol, as a webhook does. So does mail with the option `mode`.
+        """
+        plugin, options = self._plugin, self._options["qsd"]
+        twins = _library().utils.parse.parse_list(plugin.secure_protocol)
+        if plugin.secure or not plugin.host or f"{self.url.partition('://')[0].lower()}s" not in twins:
+            return False
+        if _FOR_PROGRAMS.fullmatch(self._service) or (self._service == _MAIL and "mode" in options):
+            return False
+        has_credential = plugin.url(privacy=True) != plugin.url()
+        return needs_tls(plugin.host.strip("[]").lower(), plugin.port, options, has_credential=has_credential)
 
     @property
     def overridden(self) -> list[str]:
@@ -158,7 +183,7 @@ class AppriseService:
                 return
             detail = captured.detail(self.url)
         failure = MessageRejected if _REJECTED.search(detail) else Retryable
-        raise failure(f"{self._name} did not accept the message{detail}")
+        raise failure(f"{self._name} did not accept the message{detail}{self._advice}")
 
     def _set_priority(self, priority: str) -> None:
         """Tell the service how loudly to announce the message, unless the URL does."""

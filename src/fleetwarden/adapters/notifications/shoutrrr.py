@@ -1,23 +1,21 @@
 """Translate the notification URLs of Watchtower, which are Shoutrrr's, into Apprise's. Others stay as they are.
 
 A translation keeps its TLS and its recipients, or is refused. Some URLs of ntfy, Gotify and Signal are valid in both
-libraries, and mean HTTPS to Shoutrrr and HTTP to Apprise. Unless such a URL says otherwise, it is sent without TLS only
-to loopback, or to a private host if it has no credential.
+libraries, and mean HTTPS to Shoutrrr and HTTP to Apprise. Those keep their scheme, and `tls_choice` decides for them.
 """
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
+from fleetwarden.adapters.notifications.tls_choice import DISABLE_TLS, is_private, needs_tls
 from fleetwarden.domain.parsing.spellings import as_boolean
 
 __all__ = ["Translation", "Untranslatable", "translate"]
 
-_LOCAL_NAME = re.compile(r"[^.]+|.+\.(local|lan|internal|localhost|home\.arpa)")
 _SKIP_VERIFY = ("disabletlsverification", "insecureskipverify", "skiptlsverify")
 _STYLES = re.compile(  # dropped without a warning
     r"title|subject|template|contenttype|color.*|icon.*|avatar.*|username|botname|splitlines|parsemode|markdown|usehtml"
@@ -40,9 +38,10 @@ class _Url:
 
     def __init__(self, text: str) -> None:
         self.parts = urlsplit(text)
-        self.path = self.parts.path.strip("/")
+        self.host, self.path = self.parts.hostname or "", self.parts.path.strip("/")
         self.notes: list[str] = []
         self.options: dict[str, str] = {}
+        self.tls_option: dict[str, str] = {}  # what the translation needs to stay without TLS
         # People leave the + of an address and the # of a room unescaped.
         query = urlsplit(text, allow_fragments=False).query.replace("+", "%2B")
         for key, value in parse_qsl(query):
@@ -65,15 +64,13 @@ class _Url:
 
     def take_tls(self, *, by_default: bool = True) -> str:
         """The letter that Apprise's schemes have for TLS, or ""."""
-        if not self.has("scheme", "disabletls"):
+        if not self.has("scheme", DISABLE_TLS):
             return "s" if by_default else ""
-        scheme, disabled = self.take("scheme"), self.take("disabletls")
-        return "" if scheme.lower() == "http" or as_boolean(disabled) else "s"
-
-    def needs_tls(self, *, has_credential: bool) -> bool:
-        """The default for a URL that is valid in both libraries."""
-        may_be_plain = self.is_loopback if has_credential else self.is_private
-        return not may_be_plain or self.parts.port == 443
+        scheme, disabled = self.take("scheme"), self.take(DISABLE_TLS)
+        if scheme.lower() != "http" and not as_boolean(disabled):
+            return "s"
+        self.tls_option = {DISABLE_TLS: "yes"}
+        return ""
 
     def refuse(self, *keys: str) -> None:
         """Raise Untranslatable for an option that Apprise lacks, and that secures or addresses the message."""
@@ -85,20 +82,6 @@ class _Url:
     def has_login(self) -> bool:
         return "@" in self.parts.netloc or self.has("token", "user", "pass", "password")
 
-    @property
-    def is_loopback(self) -> bool:
-        try:
-            return ipaddress.ip_address(self.parts.hostname or "").is_loopback
-        except ValueError:
-            return self.parts.hostname == "localhost"
-
-    @property
-    def is_private(self) -> bool:
-        try:
-            return not ipaddress.ip_address(self.parts.hostname or "").is_global
-        except ValueError:
-            return _LOCAL_NAME.fullmatch(self.parts.hostname or "") is not None
-
 
 def translate(text: str) -> Translation:
     """Raises Untranslatable, or ValueError for a URL that is malformed."""
@@ -109,6 +92,8 @@ def translate(text: str) -> Translation:
     translated = _SERVICES[service](url) if service in _SERVICES else None
     if translated is None:
         return Translation(text)
+    if url.tls_option:
+        translated += ("&" if "?" in translated else "?") + urlencode(url.tls_option)
     dropped = [key for key in url.options if not _STYLES.fullmatch(key)]
     names = (key if re.fullmatch(r"[a-z_]{1,24}", key) else "with an invalid name" for key in dropped)
     return Translation(translated, (*url.notes, *(f"the option {name} has no effect" for name in names)))
@@ -133,7 +118,7 @@ def _ntfy(url: _Url) -> str | None:
     netloc = url.parts.netloc.removeprefix(":")
     has_token = netloc != url.parts.netloc  # a password without a user
     only_shoutrrr = has_token or url.has(*unknown_to_apprise, *_SKIP_VERIFY)
-    tls = url.take_tls(by_default=only_shoutrrr or url.needs_tls(has_credential=url.has_login))
+    tls = url.take_tls(by_default=only_shoutrrr)
     options = url.take_verify() | url.take_rest(but=unknown_to_apprise)
     if has_token:
         options["auth"] = "token"
@@ -143,7 +128,7 @@ def _ntfy(url: _Url) -> str | None:
 def _gotify(url: _Url) -> str:
     unknown_to_apprise = ("title", "useheader", "date")
     only_shoutrrr = url.has(*unknown_to_apprise, *_SKIP_VERIFY)
-    tls = url.take_tls(by_default=only_shoutrrr or url.needs_tls(has_credential=True))  # the path is a token
+    tls = url.take_tls(by_default=only_shoutrrr)
     options = url.take_verify() | url.take_rest(but=unknown_to_apprise)
     return f"gotify{tls}://{url.parts.netloc}{url.parts.path}{_query(options)}"
 
@@ -153,7 +138,7 @@ def _signal(url: _Url) -> str | None:
     numbers = unquote(url.path).split("/")
     if len(numbers) < 2 or url.has("from", "to", "status", "batch"):
         return None
-    if not url.has("disabletls") and not url.needs_tls(has_credential=url.has_login):
+    if not (url.has(DISABLE_TLS) or needs_tls(url.host, url.parts.port, {}, has_credential=url.has_login)):
         return None
     if not all(re.fullmatch(r"\+?\d+|(group\.|@)[\w=-]+", number) for number in numbers):
         raise Untranslatable("Apprise would shorten the id of its group")
@@ -173,7 +158,7 @@ def _bark(url: _Url) -> str | None:
 
 
 def _opsgenie(url: _Url) -> str | None:
-    host = url.parts.hostname or ""
+    host = url.host
     if host and "." not in host:
         return None  # Apprise has the key in the place of the host
     if host not in _OPSGENIE_REGIONS:
@@ -253,7 +238,7 @@ def _smtp(url: _Url) -> str:
     mode = _smtp_security(url)
     url.take("auth")  # Python's client chooses among the methods that the server offers
     options = {
-        "smtp": url.parts.hostname or "",
+        "smtp": url.host,
         "mode": mode,
         "from": url.take("fromaddress", "from"),
         "name": url.take("fromname").replace("+", " "),
@@ -275,7 +260,7 @@ def _smtp_security(url: _Url) -> str:
         return "starttls"
     if starttls:
         return "insecure" if as_boolean(starttls) is False else "starttls"
-    if url.parts.password or url.parts.port == 587 or url.has(*_SKIP_VERIFY) or not url.is_private:
+    if url.parts.password or url.parts.port == 587 or url.has(*_SKIP_VERIFY) or not is_private(url.host):
         return "starttls"
     url.notes.append("mail to a private relay without a login is sent without TLS; add starttls=yes or starttls=no")
     return "insecure"
