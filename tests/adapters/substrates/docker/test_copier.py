@@ -485,3 +485,16 @@ def test_a_mount_that_the_snapshot_lacks_does_not_keep_the_rest_from_coming_back
     copier.mounts.tmpfs(copier.data / "media", 1)
     code, errors = copier.run("restore")
     assert (code, "/data/media differs" in errors, (copier.data / "rows").read_text()) == (DIFFERS, True, "old")
+
+
+@pytest.mark.parametrize("newer", ["pg/PG_VERSION", "17/docker/PG_VERSION"])
+def test_a_database_server_gets_no_files_of_another_major_version(automatic, newer):
+    automatic.folder["database"] = True
+    automatic.write({"pg/PG_VERSION": "16\n"})
+    automatic.take_snapshot()
+    automatic.succeed("check_restore")
+    automatic.write({newer: "17\n"})
+    code, errors = automatic.run("check_restore")
+    assert (code, "PostgreSQL 16, which the present PostgreSQL 17 cannot read" in errors) == (1, True), errors
+    automatic.folder["database"] = False  # a service that is the database goes back to its own version too
+    automatic.succeed("check_restore")

@@ -271,12 +271,35 @@ def check_restore(job: Job) -> None:
     """Prove that the snapshot is whole and can be put back, while the service still runs."""
     folders = _folders(job)
     with closing(_source(job, folders, verify=True)) as source:
+        for folder in (each for each in folders if each.is_database):
+            _prove_same_major(folder, source)
         aside_kb = sum(kb for folder in folders for _, kb in differences(folder, source))
         for folder in (each for each in folders if os.path.lexists(each.real) and not each.scope.is_empty):
             with entry_at(source.path(folder.number)) as stored:
                 _prove_fit(folder, [status for _, _, status in walk(stored, folder.scope) if status.st_blocks])
     if (free := free_kb(STORE)) < aside_kb:
         raise Failure(f"it needs {aside_kb // 1024 + 1} MB to set the newer files aside, and {free // 1024} are free")
+
+
+def _prove_same_major(folder: Folder, source: Copy) -> None:
+    """A restore leaves the database server at its version, and PostgreSQL reads the files of only one major version."""
+    stored, live = _postgresql_major(source.path(folder.number)), _postgresql_major(folder.real)
+    if stored and live and stored != live:
+        raise Failure(
+            f"the snapshot has the files of PostgreSQL {stored}, which the present PostgreSQL {live} cannot read: "
+            f"return the database to {stored} first, or roll back with --keep-data"
+        )
+
+
+def _postgresql_major(root: str) -> int:
+    """Return the highest major version that has a data folder below `root`, or 0."""
+    majors = [0]
+    for parent, folders, names in os.walk(root):
+        if "PG_VERSION" in names:
+            folders.clear()
+            with suppress(OSError, ValueError), open(f"{parent}/PG_VERSION") as file:
+                majors.append(int(file.read(10).partition(".")[0]))
+    return max(majors)
 
 
 def _prove_fit(folder: Folder, stored: Sequence[os.stat_result]) -> None:
