@@ -247,3 +247,14 @@ def test_a_host_that_joins_a_store_brings_its_holds_once(fleet, postgresql, caus
     choices(fleet).unhold(ADMIN, "web")
     fleet.restart()
     assert (fleet.plane.store.read(lambda tx: tx.updates.holds()), fleet.running()) == ([], new)
+
+
+@pytest.mark.needs("postgresql")
+def test_a_host_that_joins_a_store_is_not_reported_for_tampering_and_keeps_its_checkpoints(fleet, postgresql):
+    hold(fleet, "failed")
+    fleet.plane.sealer.run(None)
+    signed = fleet.plane.checkpoints.file.read_text()
+    fleet.environment |= {"FLEET_STORE_URL": postgresql.url(postgresql.database()), "FLEET_HOST": "h2"}
+    fleet.restart()
+    assert fleet.plane.checkpoints.all() == []
+    assert [each.read_text() for each in fleet.plane.settings.fleet_data_dir.glob("ledger-checkpoints-*")] == [signed]

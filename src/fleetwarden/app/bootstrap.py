@@ -70,7 +70,7 @@ from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.app.storage.high_water import HighWaterMark
-from fleetwarden.app.storage.joining import bring_holds
+from fleetwarden.app.storage.joining import join_store
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
 from fleetwarden.app.storage.revocations import TokenRecord
 from fleetwarden.controllers.admission.gate import Gate
@@ -225,7 +225,7 @@ class Plane:
         try:
             if self.configuration.current().fleet.selectors:
                 require_own_name(settings, self.store, self.ids.new())
-            bring_holds(settings, self.store, self.clock)
+            join_store(settings, self.store, self.clock)
         except Misconfigured:
             if self._owns_store:
                 self.store.close()

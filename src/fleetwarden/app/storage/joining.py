@@ -1,4 +1,4 @@
-"""Bring the holds of a host's own store along when that host joins a shared store."""
+"""Prepare a host that has had a store of its own for its first start on a shared store."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.app.settings import STORE_FILE, Settings
 from fleetwarden.app.storage.data_dir import database_file
 from fleetwarden.controllers.state import update_holds
@@ -20,12 +21,13 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.backup.restore import moved_away
 from fleetwarden.store.factory import open_store
 
-__all__ = ["bring_holds"]
+__all__ = ["join_store"]
 
 
-def bring_holds(settings: Settings, store: Store, clock: Clock) -> None:
+def join_store(settings: Settings, store: Store, clock: Clock) -> None:
     """At a host's first start on a shared store, copy the holds of the store in its data folder, which stays as it is.
 
+    The checkpoints of that store are set aside, since they sign seals that the shared ledger has never had.
     Call this before the host publishes its services, since any plane may then update them. Raises Misconfigured.
     """
     host, earlier = settings.fleet_host, settings.fleet_data_dir / STORE_FILE
@@ -43,6 +45,8 @@ def bring_holds(settings: Settings, store: Store, clock: Clock) -> None:
         for hold in holds:
             update_holds.place(tx, replace(hold, service=f"{hold.service}.{host}", host=host))
 
+    checkpoints = CheckpointFile(settings.fleet_data_dir)
+    checkpoints.set_aside(checkpoints.file.with_stem(f"{checkpoints.file.stem}-before-{clock.now()}"))
     store.transact("update_holds", write)
 
 
