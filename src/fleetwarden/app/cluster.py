@@ -72,7 +72,9 @@ class ClusterPeers:
         hung: Callable[[], bool] = lambda: False,
     ) -> None:
         self.host = settings.fleet_host
-        self.configuration = PlacedConfiguration(configuration, store, host=self.host)
+        self.configuration = PlacedConfiguration(
+            configuration, store, host=self.host, max_age_s=evidence_age_s(settings)
+        )
         self.configuration.learn()
         self.interval_s = min(settings.fleet_reconciler_interval, LOOK_EVERY_S)
         count = settings.fleet_shards
@@ -144,13 +146,13 @@ class ClusterPeers:
             self._bell.close()
 
     def warnings(self) -> list[str]:
-        """Warn about hosts that are silent, cannot observe, or differ in their settings. Raises StoreUnavailable."""
+        """Warn about blocked moves, and hosts that are silent, cannot observe or differ. Raises StoreUnavailable."""
         now, hosts, profiles = self._store.read(
             lambda tx: (tx.now(), {row.host: row for row in tx.hosts.all()}, profiles_of_present(tx))
         )
         services = self.configuration.current().last_good_fleet.services.values()
         used = {service.host for service in services if service.host is not None} - {"", self.host}
-        warnings = []
+        warnings = self.configuration.warnings()
         for host in sorted(used):
             looked_at = None if host not in hosts else hosts[host].looked_at
             if looked_at is None:

@@ -136,6 +136,7 @@ def test_a_request_from_before_the_store_was_shared_holds_until_a_host_is_declar
     shared.learn()
     for host, objection in (("", None), (THERE, "web has a changed declaration")):
         files.declare(fleet=a_fleet(on_host("web", host)))
+        shared.learn()
         service = shared.current().fleet.services["web"]
         assert still_needed(request, service, an_observation(service, at=0)) == objection
 
@@ -190,6 +191,34 @@ def test_a_service_stays_where_it_runs_when_its_declared_host_is_taken_away(benc
     files.declare(fleet=a_fleet(on_host("web", "")))
     here.learn()
     assert not here.is_here(here.current().fleet.services["web"])
+
+
+@pytest.mark.parametrize("ending", ["its stop", "the silence of its host"])
+def test_a_running_service_moves_to_another_declared_host_only_after(bench, ending):
+    files, processes = FakeConfiguration(), FakeSubstrate(bench.clock, "process")
+    files.declare(fleet=a_fleet(on_host("web", THERE)))
+    processes.boot("web")
+    bench.store.transact("register", lambda tx: tx.hosts.register(THERE, "folder", "p2"))
+    here, there = (PlacedConfiguration(files, bench.store, host=host, max_age_s=20) for host in (HERE, THERE))
+    looks = ObservationCollector(bench.store, [processes], max_age_s=20)
+    publisher = Publisher(bench.store, there, looks, Wakeups(), lambda services, look: None, host=THERE, holder="p2")
+
+    def hosts():
+        here.learn()
+        there.learn()
+        return {each.current().fleet.services["web"].host for each in (here, there)}
+
+    publisher.run()
+    files.declare(fleet=a_fleet(on_host("web", HERE)))
+    publisher.run()
+    assert (hosts(), "stays on h2" in here.warnings()[0]) == ({THERE}, True)
+    if ending == "its stop":
+        processes.observe = lambda services, at: {"web": an_observation(services[0], at=at, instances=[])}
+        publisher.run()
+    else:
+        here._max_age_s = there._max_age_s = 0
+        bench.clock.advance(1)
+    assert (hosts(), here.warnings()) == ({HERE}, [])
 
 
 def test_what_runs_on_a_host_since_before_there_were_others_belongs_to_it(bench: Bench) -> None:
