@@ -46,7 +46,7 @@ _LACKING = "needs "
 
 
 def pytest_addoption(parser):
-    parser.addoption("--tier", choices=["fast", "integration"], help="run only this tier (default: both)")
+    parser.addoption("--tier", choices=["fast", "integration", "deep"], help="run only this tier")
     parser.addoption("--engine", choices=[*ENGINES, "none"], help="run only the tests that need this container engine")
     parser.addoption("--shard", default="1/1", help="of the selected tests, run every COUNT-th: NUMBER/COUNT")
     parser.addoption("--failures", type=Path, help="a file of earlier failures to repeat, which gets this run's too")

@@ -13,12 +13,10 @@ import pytest
 from tests.acceptance.cli.browser import PHONE, chromium_page
 from tests.acceptance.containers.base_images import build_root_file_system, load_base_images
 from tests.docker_rig import IMAGE, NEXT_IMAGE, ROOT, code_blocks
-from tests.histories.guarantees import year
-from tests.histories.guarantees.soak.images import folder_layer
 from tests.histories.guarantees.soak.sites import NEEDS, REGISTRY, site_for
 from tests.histories.guarantees.story import COMPOSE
 from tests.histories.guarantees.year.releases import Release, releases_of
-from tests.histories.guarantees.year.stack import Client, Stack
+from tests.histories.guarantees.year.stack import Client, Stack, add_layers
 from tests.ntfy import ntfy_server
 
 NEEDED = (*NEEDS[COMPOSE], "debootstrap", "ntfy", "chromium")
@@ -133,7 +131,7 @@ def test_the_readme_heals_updates_and_survives_its_own_upgrade(tmp_path):
         site = stack.enter_context(site_for(COMPOSE))
         rig, host = site.rig, Host(site, tmp_path, stack.enter_context(ntfy_server(tmp_path)))
         load_base_images(rig)
-        site.images.add_layer(folder_layer(Path(year.__path__[0], "app")))
+        add_layers(site.images)
         (projects := tmp_path / "projects").mkdir(mode=0o700)
         shop, first = LabelledStack(site, projects, "shop", 8081), Release()
         subprocess.run(["chown", "-R", "1000:1000", projects], check=True)

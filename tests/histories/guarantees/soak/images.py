@@ -52,6 +52,15 @@ def folder_layer(folder):
     return _archive(_tree(folder, "/app"), {})
 
 
+def writable_layer(name):
+    """A folder in which any user can write, also in a volume that is mounted there."""
+    with tarfile.open(fileobj=(packed := io.BytesIO()), mode="w") as tar:
+        entry = tarfile.TarInfo(name)
+        entry.type, entry.mode = tarfile.DIRTYPE, 0o777
+        tar.addfile(entry)
+    return packed.getvalue()
+
+
 def python_layer():
     return _archive(_tree(PYTHON) | _tree(sysconfig.get_path("stdlib")) | _tree(APP, "/app"), ACCOUNTS)
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from scripts.components import COMPONENTS
 from tests.histories.guarantees.soak.sites import NEEDS
 from tests.histories.guarantees.story import COMPOSE
-from tests.histories.guarantees.year.play import play
+from tests.histories.guarantees.year.play import START_FIRST, play
 from tests.histories.guarantees.year.releases import KINDS, generate, releases_of
 from tests.histories.guarantees.year.report import report
 from tests.live.recovery.waiting import INTERRUPTED
@@ -22,7 +22,8 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="default: random")
     parser.add_argument("--releases", type=int, default=50, help="default: 50")
     parser.add_argument("--kinds", nargs="+", choices=KINDS, help="play these releases instead, without events")
-    parser.add_argument("--rollout", type=json.loads, default={}, help="further settings of web and worker, as JSON")
+    example = json.dumps(START_FIRST)
+    parser.add_argument("--rollout", type=json.loads, default={}, help=f"settings of web and worker, such as {example}")
     options = parser.parse_args()
     if options.releases < 1:
         parser.error("--releases must be at least 1")

@@ -8,15 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from math import inf
-from pathlib import Path
 
 from tests.acceptance.cli.world import World
-from tests.histories.guarantees.soak.images import folder_layer
 from tests.histories.guarantees.soak.link import serving
 from tests.histories.guarantees.soak.sites import site_for
 from tests.histories.guarantees.story import COMPOSE
 from tests.histories.guarantees.year.releases import GOOD, Release
-from tests.histories.guarantees.year.stack import MEMBERS, RATE, Client, Stack
+from tests.histories.guarantees.year.stack import MEMBERS, RATE, Client, Stack, add_layers
 from tests.live.recovery.plane import within_cpu_share
 from tests.live.recovery.waiting import INTERRUPTED, check_interrupted
 from tests.webhook import Webhook
@@ -35,8 +33,8 @@ SETTINGS = {
     "FLEET_DATA_DIR": "data",
     "FLEET_HTTP_PORT": 0,
 }
-RECOMMENDED = {"jobs": "run", "order": "start-first"}
-BACKUP = {"service": "db", "command": ["sh", "-c", "pg_dump >/tmp/backup-$(date +%s).sql"]}
+BACKUP = {"service": "db", "command": ["sh", "-c", "pg_dump >/data/backup-$(date +%s).sql"]}
+START_FIRST = {"jobs": "run", "order": "start-first"}  # it takes no snapshot, so web gets BACKUP
 
 
 @dataclass
@@ -44,6 +42,7 @@ class Period:
     """A release or an event, until both stacks serve again."""
 
     kind: str
+    release: str
     start: float
     end: float = inf
     answered: dict = field(default_factory=dict)  # when a person acted, by stack
@@ -53,10 +52,11 @@ class Year(ExitStack):
     def __init__(self, site, folder, rollout):
         super().__init__()
         self.site, self.folder, self.rollout = site, folder, rollout
+        self.backs_up = rollout.get("order") == "start-first"
         self.periods, self.findings, self.good, self.deploys = [], [], Release(), 0
 
     def start(self):
-        self.site.images.add_layer(folder_layer(Path(__file__).with_name("app")))
+        add_layers(self.site.images)
         self.managed = Stack(self.site, self.folder, "managed", 8081)
         self.twin = Stack(self.site, self.folder, "twin", 8082)
         self.stacks, self.pool = (self.managed, self.twin), self.enter_context(ThreadPoolExecutor(2))
@@ -76,9 +76,10 @@ class Year(ExitStack):
 
         def member(name, **rollout):
             fields = {"follow": {"track": "digest", "interval_s": 1}, "watch": {"grace_s": 15 / SCALE}}
-            return entry(name, "db", "cache", rollout=RECOMMENDED | rollout | self.rollout, **fields)
+            return entry(name, "db", "cache", rollout=rollout | self.rollout, **fields)
 
-        services = [entry("db"), entry("cache"), member("web", before=BACKUP), member("worker"), entry("nginx", "web")]
+        web = member("web", before=BACKUP) if self.backs_up else member("web")
+        services = [entry("db"), entry("cache"), web, member("worker"), entry("nginx", "web")]
         # Releases are a week apart, so none spends the budget of the next.
         limits = {"rate_limit": {"max": 1000, "window_s": 3600}, "blast_radius": {"max_targets": 20, "window_s": 3600}}
         rule = {"kind": "*_service", "target": "*", "tier": "auto_notify", **limits}
@@ -112,7 +113,7 @@ class Year(ExitStack):
 
     @contextmanager
     def _period(self, kind):
-        self.periods.append(period := Period(kind, time.time()))
+        self.periods.append(period := Period(kind, self.release.name, time.time()))
         yield period
         period.end = time.time()
         failed = (f"{stack.name} {failures(stack, period.start, period.end)}" for stack in self.stacks)
@@ -129,7 +130,7 @@ class Year(ExitStack):
                 twin = self.pool.submit(self._recover_twin, release, period)
                 recovered = self._recover_managed(release, period)
                 twin.result()
-                if not recovered:
+                if not recovered or self._is_one_way(release):
                     self._deliver(release.corrected())
         if release.event == "reboot_in_watch":
             self._stage("reboot")
@@ -139,10 +140,27 @@ class Year(ExitStack):
 
     def _deliver(self, release):
         self.good, self.deploys = release, self.deploys + 1
-        self.managed.publish(release)
-        self.twin.pull_and_up(release)
+        twin = self.pool.submit(self.twin.pull_and_up, release)
+        self._offer(release)
+        twin.result()
         assert until(lambda: self.twin.serves(release)), "the twin does not serve a good release"
-        self._require(until(lambda: self.managed.serves(release)), f"{release.name} did not arrive unattended")
+        self._require(until(lambda: self.managed.serves(release)), f"{release.name} did not arrive")
+
+    def _offer(self, release):
+        """Returns the image's digest. By default an update that runs a job needs an approval, which it gets at once."""
+
+        def approvals():
+            pending = self.plane.ask("/approvals?state=pending")["items"]
+            return [each["id"] for each in pending if each["kind"] == "deploy_service"]
+
+        digest = self.managed.publish(release)
+        if self.rollout.get("jobs") != "run":
+            waiting = until(approvals)
+            self._require(len(waiting) == 1, f"its update has requested {len(waiting)} approvals")
+            for approval in waiting:
+                ran = self.plane.run("approvals", "grant", approval)
+                self._require(ran.code == 0, f"its approval fails: {ran.out}{ran.err}")
+        return digest
 
     def _recover_twin(self, release, period):
         """Its person is called by the first failed request."""
@@ -156,8 +174,8 @@ class Year(ExitStack):
             assert until(lambda: self.twin.serves(self.good)), "the twin does not serve the last good release"
 
     def _recover_managed(self, release, period):
-        """Whether the last good release serves again. After an incompatible migration only a corrected one can."""
-        digest, self.deploys = self.managed.publish(release), self.deploys + 1
+        """Whether the last good release serves again. After an incompatible migration, that takes a snapshot."""
+        digest, self.deploys = self._offer(release), self.deploys + 1
 
         def recovered():
             judged = digest in str(self.plane.ask("/quarantines")) and "updating" not in self._updates()
@@ -212,7 +230,7 @@ class Year(ExitStack):
         """Stop the clients, and compare their orders with the databases."""
         for stack in self.stacks:
             stack.client.close()
-        self.shipped = {}
+        self.shipped, self.copied = {}, {self.twin.name: set(), self.managed.name: self._orders_set_aside()}
         for stack in self.stacks:
             queue = ("exec", f"{stack.name}-cache-1", "sh", "-c", "printf 'llen orders\\r\\n' | nc 127.0.0.1 6379")
             assert until(lambda queue=queue: self.site.rig.docker(*queue) == ":0"), "jobs are left in the queue"
@@ -220,13 +238,30 @@ class Year(ExitStack):
             lost = self.lost(stack)
             say(f"{stack.name} has {len(self.shipped[stack.name])} orders, and has lost {len(lost)}")
             self._require(not lost, f"{stack.name} has lost {len(lost)} acknowledged orders")
-        backups = self.managed.in_database("sh", "-c", "grep -l 'dump complete' /tmp/backup-*; true").split()
-        self._require(len(backups) >= self.deploys, f"{self.deploys} deploys have left {len(backups)} backups")
+        if self.backs_up:
+            backups = self.managed.in_database("sh", "-c", "grep -l 'dump complete' /data/backup-*; true").split()
+            self._require(len(backups) >= self.deploys, f"{self.deploys} deploys have left {len(backups)} backups")
         logs = [(self.plane.data / "plane.log").read_text(), *(each.text for each in self.plane.planes)]
         self._require(not any("Traceback" in log for log in logs), "the plane's log has a traceback")
 
-    def lost(self, stack):
+    def _orders_set_aside(self):
+        copies = (each for name in MEMBERS for each in self.plane.json("snapshots", "list", name)["items"])
+        return {key for each in copies if each["replaced"] for key in self.managed.orders_in(each["volume"])}
+
+    def missing(self, stack):
+        """The acknowledged orders that the live database lacks."""
         return {order.key for order in stack.client.orders if order.release} - set(self.shipped[stack.name])
+
+    def lost(self, stack):
+        """Only a restore that a person has approved may move an order, and only one that the failed release took."""
+        approved = [each for each in self.periods if stack.name in each.answered]
+        movable = {
+            order.key
+            for period in approved
+            for order in stack.client.between(period.start, period.end)
+            if order.release == period.release
+        }
+        return self.missing(stack) - (self.copied[stack.name] & movable)
 
     def save_messages(self):
         lines = (f"{clock(at)} [{each['severity']}] {each['text']}\n" for at, each in self.webhook.received)
@@ -255,7 +290,7 @@ def failures(stack, start, end):
 
 
 def play(releases, folder, rollout):
-    """`rollout` has further settings for web and worker."""
+    """`rollout` has the settings of web and worker."""
     with site_for(COMPOSE) as site, Year(site, folder, rollout) as year:
         year.start()
         try:

@@ -24,6 +24,7 @@ class Figures(NamedTuple):
     downtime_s: float  # with each person's whole wait
     failed_requests: int  # as played
     failed_jobs: int
+    set_aside: int  # acknowledged orders that only a copy has
     people: int
 
 
@@ -33,14 +34,16 @@ def figures(year, stack, kinds):
     answers = [period.answered[stack.name] for period in periods if stack.name in period.answered]
     skipped = sum(failures(stack, at - SAMPLE_S, at) / SAMPLE_S * (ANSWER_S - PLAYED_S) for at in answers)
     failed = sum(not order.release for order in orders)
-    unshipped = sum(not year.shipped[stack.name].get(order.key) for order in orders if order.release)
-    return Figures((failed + skipped) / RATE, failed, unshipped, len(answers))
+    acknowledged = {order.key for order in orders if order.release}
+    set_aside = acknowledged & year.missing(stack) - year.lost(stack)
+    unshipped = sum(not year.shipped[stack.name].get(key) for key in acknowledged - set_aside)
+    return Figures((failed + skipped) / RATE, failed, unshipped, len(set_aside), len(answers))
 
 
 def report(year):
     lines = [
-        "| Managed / twin | Number | Downtime, s | Failed requests | Failed jobs | A person acted |",
-        "|---|---:|---:|---:|---:|---:|",
+        "| Managed / twin | Number | Downtime, s | Failed requests | Failed jobs | Orders set aside | A person acted |",
+        "|---|---:|---:|---:|---:|---:|---:|",
     ]
     for title, kinds in ROWS.items():
         if periods := [period for period in year.periods if period.kind in kinds]:

@@ -6,10 +6,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from itertools import count
+from pathlib import Path
 from threading import Event, Thread
 from typing import NamedTuple
 
-from tests.histories.guarantees.soak.images import PYTHON
+from tests.histories.guarantees.soak.images import PYTHON, folder_layer, writable_layer
 from tests.histories.guarantees.soak.sites import REGISTRY
 
 RATE, TIMEOUT_S, STEADY_S = 10, 2, 2  # requests a second
@@ -19,6 +20,17 @@ test -d $$PGDATA || initdb --no-sync --auth=trust --encoding=UTF8
 echo host all all all trust >$$PGDATA/pg_hba.conf
 exec postgres -h '*' -k '' -c jit=off
 """
+ORDERS_IN_COPY = """
+cp -a "$(dirname /copy/*/pg/PG_VERSION)" /tmp/pg
+echo "copy (select id from orders) to '/tmp/orders'" | su postgres -c "$(which postgres) --single -D /tmp/pg" >&2
+cat /tmp/orders
+"""
+
+
+def add_layers(images):
+    """Call this before the first Stack publishes an image."""
+    images.add_layer(folder_layer(Path(__file__).with_name("app")))
+    images.add_layer(writable_layer("data"))
 
 
 class Order(NamedTuple):
@@ -65,7 +77,7 @@ class Stack:
     def __init__(self, site, folder, name, port):
         self.site, self.name, self.port, self.file = site, name, port, folder / f"{name}.yml"
         self.file.write_text(json.dumps(self._definition()))
-        self._publish("servers", ["PGDATA=/tmp/pg", "PGHOST=127.0.0.1", "PGUSER=postgres"], {})
+        self._publish("servers", ["PGDATA=/data/pg", "PGHOST=127.0.0.1", "PGUSER=postgres"], {})
 
     def _definition(self):
         repository, restart = "{}:{}/{}".format(*REGISTRY, self.name), {"restart": "unless-stopped"}
@@ -80,7 +92,7 @@ class Stack:
             return {"healthcheck": {"test": ["CMD", *command], **timings}}
 
         needs = {"cache": {"condition": "service_started"}, "migrate": {"condition": "service_completed_successfully"}}
-        db = {"command": ["sh", "-c", POSTGRESQL], "user": "postgres", "stop_signal": "SIGINT", "volumes": ["db:/tmp"]}
+        db = {"command": ["sh", "-c", POSTGRESQL], "user": "postgres", "stop_signal": "SIGINT", "volumes": ["db:/data"]}
         redis = ["redis-server", "--protected-mode", "no", "--appendonly", "yes", "--dir", "/data"]
         nginx = {"command": ["nginx", "-e", "stderr", "-c", "/app/front.conf"], "ports": [f"127.0.0.1:{self.port}:80"]}
         services = {
@@ -127,3 +139,9 @@ class Stack:
         """Whether each order in the database has been shipped, by its key."""
         rows = self.in_database("psql", "-Atc", "select id, shipped from orders").split()
         return {key: bool(item) for key, item in (row.split("|") for row in rows)}
+
+    def orders_in(self, volume):
+        """The keys of the orders in a copy of the database, as a server reads them."""
+        image = "{}:{}/{}/servers".format(*REGISTRY, self.name)
+        options = ("--rm", "--network=none", f"--volume={volume}:/copy:ro")
+        return set(self.site.rig.docker("run", *options, image, "sh", "-ec", ORDERS_IN_COPY).split())

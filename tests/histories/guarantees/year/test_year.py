@@ -6,7 +6,7 @@ import pytest
 
 from tests.histories.guarantees.soak.sites import NEEDS
 from tests.histories.guarantees.story import COMPOSE
-from tests.histories.guarantees.year.play import play
+from tests.histories.guarantees.year.play import START_FIRST, play
 from tests.histories.guarantees.year.releases import BAD, KINDS, generate, releases_of
 from tests.histories.guarantees.year.report import figures, report
 from tests.histories.guarantees.year.stack import Order
@@ -27,8 +27,9 @@ def test_a_seed_decides_the_order_of_the_releases_but_not_their_mix():
 
 
 @pytest.mark.needs(*NEEDS[COMPOSE])
-def test_good_releases_arrive_and_bad_ones_end_serving_with_every_acknowledged_order(tmp_path):
-    year = play(releases_of(STEPS), tmp_path, {})
+@pytest.mark.parametrize("rollout", [{}, START_FIRST], ids=["default", "start-first"])
+def test_good_releases_arrive_and_bad_ones_end_serving_with_every_acknowledged_order(tmp_path, rollout):
+    year = play(releases_of(STEPS), tmp_path, rollout)
     print(report(year))
 
     assert year.findings == []
