@@ -230,7 +230,7 @@ def revoke(call: Call, name: Annotated[str, typer.Argument(metavar="NAME", help=
 @connected
 def confirm(
     call: Call,
-    names: Annotated[list[str] | None, typer.Argument(metavar="[NAME]...", help="Token names.")] = None,
+    names: Annotated[list[str] | None, typer.Argument(metavar="NAME...", help="Token names.")] = None,
     every: Annotated[bool, typer.Option("--all", help="Confirm all suspended tokens.")] = False,
 ) -> None:
     """Make tokens valid again that a restore has suspended."""
