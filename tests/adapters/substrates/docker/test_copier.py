@@ -266,6 +266,16 @@ def test_the_oldest_expendable_copies_make_room(copier):
     assert (copier.report.evicted, sorted(os.listdir(copier.store))) == (("a",), ["b", "first"])  # noqa: PTH208
 
 
+def test_no_copy_is_removed_for_one_that_would_not_fit_anyway(copier):
+    copier.mounts.tmpfs(copier.store, 20)
+    copier.write({"large": MB})
+    copier.take_snapshot("a")
+    copier.write({"large": 15 * MB})
+    copier.job["expendable"] = ["a"]
+    assert copier.run("stage")[0] == 1
+    assert (copier.store / "a/1/large").stat().st_size == MB
+
+
 def test_only_an_ordinary_copy_goes_with_its_volume(copier):
     copier.take_snapshot()
     copier.write({"rows": "newer"})

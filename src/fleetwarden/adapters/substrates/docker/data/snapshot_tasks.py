@@ -273,6 +273,7 @@ class SnapshotTasks:
         if made is Task.RESTORE:
             return job
         stored = volumes.all_snapshots(self._engine)
+        self._record_spared(stored.get(self._operation.spec.selector, ()))
         others = (each for each in stored.get(self._operation.spec.selector, ()) if each.id != self._source)
         return replace(
             job,
@@ -280,6 +281,14 @@ class SnapshotTasks:
             known=tuple(each.id for own in stored.values() for each in own),
             expendable=tuple(volumes.expendable(self._endpoint, stored, {self._source, *self._rollout.spared})),
         )
+
+    def _record_spared(self, own: Sequence[Snapshot]) -> None:
+        """The deploys of other services remove copies too, and do not know this service's releases."""
+        state, selector = self._endpoint.state, self._operation.spec.selector
+        for snapshot in own:
+            is_spared = snapshot.id in self._rollout.spared
+            if state.copy_facts(selector, snapshot.id).spared != is_spared:
+                state.record_copy(selector, snapshot.id, spared=is_spared)
 
     def _mounted_parts(self, folders: Sequence[copier.Folder]) -> Iterator[tuple[str, str]]:
         """Each part of the data that a running container has mounted, as a path of the copier, with that one's name."""

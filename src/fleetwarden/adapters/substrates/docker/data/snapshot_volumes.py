@@ -160,13 +160,13 @@ def remove(endpoint: Endpoint, selector: str, snapshot: Snapshot, image: str) ->
 def expendable(endpoint: Endpoint, stored: Mapping[str, Sequence[Snapshot]], needed: Collection[str]) -> list[str]:
     """Return the ids of the copies that may go when the disk is short, the oldest first.
 
-    Each workload keeps its latest complete copy.
+    Each workload keeps its latest complete copy, and those that its own deploys spare.
     """
     older: list[Snapshot] = []
     for selector, own in stored.items():
-        older += [
-            each for each in ordinary(endpoint, selector, own) if endpoint.state.copy_facts(selector, each.id).complete
-        ][1:]
+        facts = {each.id: endpoint.state.copy_facts(selector, each.id) for each in own}
+        complete = [each for each in ordinary(endpoint, selector, own) if facts[each.id].complete]
+        older += [each for each in complete[1:] if not facts[each.id].spared]
     return [each.id for each in sorted(older, key=lambda each: each.at) if each.id not in needed]
 
 

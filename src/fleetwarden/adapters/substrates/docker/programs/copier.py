@@ -110,13 +110,18 @@ def _survey(survey: Survey, *, declared: bool) -> None:
 
 
 def _make_room(job: Job, needed_kb: int) -> str:
-    """Remove expendable copies, the oldest first, until this much fits. Describe the shortage, or return ""."""
+    """Remove expendable copies, the oldest first, until this much fits. Describe the shortage, or return "".
+
+    None is removed if all of them together are too small.
+    """
     if not needed_kb:
         return ""
     disk = os.statvfs(STORE)
     needed_kb += min(RESERVE_KB_MAX, disk.f_blocks * disk.f_frsize // 10_240)
     evicted = []
-    for snapshot in job["expendable"]:
+    lacking_kb = needed_kb - free_kb(STORE)
+    can_help = lacking_kb > 0 and _stored_kb(job["expendable"]) >= lacking_kb
+    for snapshot in job["expendable"] if can_help else ():
         if free_kb(STORE) >= needed_kb:
             break
         evicted.append(snapshot)
@@ -125,6 +130,15 @@ def _make_room(job: Job, needed_kb: int) -> str:
     if (free := free_kb(STORE)) >= needed_kb:
         return ""
     return f"it needs {needed_kb // 1024 + 1} MB for the copy, its restore and a reserve, and {free // 1024} are free"
+
+
+def _stored_kb(snapshots: Sequence[str]) -> int:
+    """Return the most that the removal of these copies can free. Other copies may share their files."""
+    blocks = 0
+    for snapshot in snapshots:
+        with entry_at(f"{STORE}/{snapshot}") as root:
+            blocks += sum(status.st_blocks for _, _, status in walk(root, Scope({})))
+    return blocks // 2
 
 
 def _named(folders: Sequence[Folder], left_out: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
