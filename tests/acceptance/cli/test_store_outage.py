@@ -33,12 +33,14 @@ def test_a_full_disk(small_disk, world, webhook):
     os.kill(pids[0], signal.SIGKILL)
     eventually(lambda: webhook.states("plane:store") == ["critical"])
     assert len(world.pids("web")) == len(pids) - 1
+    assert httpx2.get(f"{plane.url}/readyz", timeout=15, trust_env=False).status_code == 503
     assert "STALE: the store is not writable" in world.run("status").out
     assert "disk is full" in " ".join(world.run("doctor").out.split())
     assert len(plane.text.splitlines()) < 100
     (small_disk / "filler").rename(small_disk / "logs/loud-0.log")  # the plane now frees the space itself
     eventually(lambda: webhook.states("plane:store") == ["critical", "resolved"])
     eventually(lambda: len(world.pids("web")) == len(pids))
+    eventually(lambda: httpx2.get(f"{plane.url}/readyz", timeout=15, trust_env=False).status_code == 200)
 
 
 @pytest.mark.needs("postgresql")

@@ -323,7 +323,7 @@ class Diagnosis:
         return self._readiness.result() or (False, [f"store: the store gave no response within {READINESS_S:g} s"])
 
     def _check_readiness(self) -> tuple[bool, list[str]]:
-        return self._health.evidence().ready, self._stalled()
+        return self._health.evidence().ready and not self._store_failure(), self._stalled()
 
     def _stalled(self) -> list[str]:
         """List stalled components for the readiness probe, without service names or secrets. Never raises."""

@@ -35,5 +35,5 @@ async def is_alive() -> Response:
 
 @router.get("/readyz", response_model=Ready, responses={503: {"model": Ready}})
 def is_ready(plane: Plane) -> Response:
-    """Readiness probe: the store, policy and registry are readable."""
+    """Readiness probe: the store can be read and written, and the registry is usable."""
     return readiness(plane)
