@@ -7,11 +7,13 @@ import logging
 import stat
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import structlog
 
+from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.app import logs
 from fleetwarden.app.settings import load_settings
 
@@ -124,3 +126,9 @@ def test_a_full_disk_is_reported_in_one_line(log_file, capsys):
         structlog.get_logger("here").error("pass failed", tick=number)
     [line] = capsys.readouterr().err.splitlines()
     assert "cannot be written: No space left" in line
+
+
+def test_a_logged_checkpoint_is_as_signed(log_file, tmp_path):
+    checkpoints = CheckpointFile(tmp_path)
+    checkpoints.write(SimpleNamespace(number=7, digest="sha256:" + "5e" * 32), 1_800_000_000_000_000)
+    assert [each["checkpoint"] for each in entries(log_file)] == [json.loads(checkpoints.file.read_text())]

@@ -48,13 +48,7 @@ class CheckpointFile:
         except OSError as error:
             raise StoreUnavailable(f"{self.file} cannot be written: {error.strerror}") from error
         self._newest, self._looked = checkpoint, True
-        log.info(
-            "ledger checkpoint",
-            seal=checkpoint.number,
-            digest=checkpoint.digest,
-            at=checkpoint.at,
-            signature=checkpoint.signature,
-        )
+        log.info("ledger checkpoint", checkpoint=msgspec.to_builtins(checkpoint))
         return checkpoint
 
     def newest(self) -> Checkpoint | None:
