@@ -107,6 +107,10 @@ def test_schedules_are_kept_only_if_the_held_back_load_confirms_them(holiday):
     assert ("did not confirm" in str(tuning.notes)) == holiday
 
 
+def test_the_tuned_block_keeps_the_minimum_for_a_lost_signal():
+    assert tuned(noisy(300), GOAL, fallback={"replicas": 2}).trials[0].scaling["fallback"] == {"replicas": 2}
+
+
 def test_gaps_and_a_warm_up_do_not_make_it_miss_the_aim():
     load = noisy(300)
     load[40:70] = np.nan

@@ -37,7 +37,7 @@ SCHEDULES_NEED: Final[Micros] = 4 * DAY  # three days to fit, and one to check
 SCHEDULES_SAVE: Final = 0.03
 CORRECTIONS: Final = (1.0, 0.98, 0.95, 0.9, 0.8, 0.6)  # of the target, where the replay falls short of the model
 CURVE: Final = (0.04, 0.07, 0.1, 0.15, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1.0)  # utilizations
-_KEPT: Final = ("cost", "warmup_s", "controller_mode", "paused")  # keys of the current block that are not searched
+_KEPT: Final = ("cost", "warmup_s", "fallback", "controller_mode", "paused")  # these keys are not searched
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
