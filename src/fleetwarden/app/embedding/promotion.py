@@ -108,7 +108,7 @@ class GovernedAutoMerger:
         """Propose the promotion and merge if authorised. Repeat the same call while the result is `waiting`.
 
         `key` is an idempotency key of at most 200 characters. It defaults to a digest of target and params, so each
-        revision is promoted once. A denial or result is final for its key, except that one for a freeze, a storm
+        revision is promoted once. A denial or result is final for its key, except that one for a freeze
         or `max_pending` ends with its cause. Errors from the plane or the merge are returned, not raised.
         """
         named = key or digest(["promotion", self._kind, target, dict(params)])

@@ -174,6 +174,12 @@ class Settings(
         alias="FLEET_HOST",
         description="This host's name, matched against `host` in the registry. Default: the machine's host name.",
     )
+    fleet_update_first: str = Field(
+        default="",
+        alias="FLEET_UPDATE_FIRST",
+        description="With [several hosts](../how-to/several-hosts.md): the `FLEET_HOST` that takes a new image first, "
+        "if it runs that image.",
+    )
     fleet_log_level: Annotated[Literal["debug", "info", "warning", "error"], BeforeValidator(validators.lower)] = Field(
         default="info", alias="FLEET_LOG_LEVEL", description="Minimum log level."
     )

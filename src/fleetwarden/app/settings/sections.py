@@ -222,7 +222,7 @@ class LabelSettings(BaseModel):
         description="With `up --from`: the URLs that get the notifications, with spaces or commas between them.",
     )
     fleet_notify_file: Path | None = Field(
-        default=None, alias="FLEET_NOTIFY_FILE", description="A file that has them on one line, read at startup."
+        default=None, alias="FLEET_NOTIFY_FILE", description="A file with the value of `FLEET_NOTIFY`, read at startup."
     )
     fleet_notify_quiet: bool = Field(
         default=True,
@@ -249,12 +249,6 @@ class LabelSettings(BaseModel):
         le=2_592_000,
         alias="FLEET_UPDATE_INTERVAL",
         description="With `up --from`: the time between polls of a registry.",
-    )
-    fleet_update_first: str = Field(
-        default="",
-        alias="FLEET_UPDATE_FIRST",
-        description="With [several hosts](../how-to/several-hosts.md): the `FLEET_HOST` that takes a new image first, "
-        "if it runs that image.",
     )
     fleet_update_only: str = Field(
         default="",
@@ -313,7 +307,10 @@ class NotificationSettings(BaseModel):
         description="The console's address, for links in notifications and for single sign-on.",
     )
     fleet_heartbeat_url: Annotated[SecretStr, BeforeValidator(validators.web_url)] | None = Field(
-        default=None, alias="FLEET_HEARTBEAT_URL", description="Requested while the plane is ready."
+        default=None,
+        alias="FLEET_HEARTBEAT_URL",
+        description="A push monitor's URL, which a healthy plane requests as its "
+        "[heartbeat](../how-to/monitor-the-plane.md#heartbeat).",
     )
     fleet_heartbeat_url_file: Path | None = Field(
         default=None, alias="FLEET_HEARTBEAT_URL_FILE", description="A file that holds the heartbeat URL."

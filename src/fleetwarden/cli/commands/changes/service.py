@@ -109,7 +109,8 @@ def rollback(
         bool | None,
         typer.Option(
             "--with-data/--keep-data",
-            help="Restore the snapshot from before the update, or keep the data. Default: restore if it is failing.",
+            help="Restore the snapshot from before the update, or keep the data. "
+            "Default: restore if the release is failing and has not passed its watch.",
             show_default=False,
         ),
     ] = None,
