@@ -17,7 +17,7 @@ from scripts.components import postgresql_binaries
 from tests.registries import busybox_layer, described, sha256
 
 APP, PORT = Path(__file__).with_name("app"), 8080
-PYTHON = Path(sys.executable).resolve()
+PYTHON, STDLIB = Path(sys.executable).resolve(), Path(sysconfig.get_path("stdlib")).resolve()
 UNUSED = re.compile(r"(^|/)(site-packages|test|idlelib|ensurepip|bitcode|man|config-3[^/]*)/|\.opt-\d|llvmjit|tkinter")
 ACCOUNTS = {
     "etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:0::/tmp:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n",
@@ -62,7 +62,7 @@ def writable_layer(name):
 
 
 def python_layer():
-    return _archive(_tree(PYTHON) | _tree(sysconfig.get_path("stdlib")) | _tree(APP, "/app"), ACCOUNTS)
+    return _archive(_tree(PYTHON) | _tree(STDLIB) | _tree(APP, "/app"), ACCOUNTS)
 
 
 def shop_layer():
