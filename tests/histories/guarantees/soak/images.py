@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import os
 import re
 import shutil
 import subprocess
@@ -35,7 +36,7 @@ def _tree(source, target=None):
 def _archive(files, texts):
     linked = [path for path in files.values() if ".so" in path.suffixes or path.stat().st_mode & 0o100]
     listing = subprocess.run(["ldd", *linked], capture_output=True, text=True, check=False).stdout
-    libraries = {Path(name) for name in re.findall(r"\s(/\S+) \(0x", listing) if "/../" not in name}
+    libraries = {Path(os.path.normpath(name)) for name in re.findall(r"\s(/\S+) \(0x", listing)}
     # A wheel's own are beside it. From a checkout in /tmp, they would make the image's /tmp read-only.
     libraries = {path for path in libraries if not path.is_relative_to(sysconfig.get_path("platlib"))}
     with tarfile.open(fileobj=(packed := io.BytesIO()), mode="w", dereference=True, format=tarfile.GNU_FORMAT) as tar:
