@@ -104,6 +104,18 @@ def test_a_release_with_data_that_never_listens_stalls_after_its_allowance_and_s
     wait_for(lambda: "does not listen" in str(world.ask("/journal?kind=notice")), lambda: world.run("status").out)
 
 
+def test_the_watch_of_a_worker_with_data_does_not_wait_for_a_port(world, rig):
+    rig.docker("run", "--detach", "--name=worker", "--volume=data:/data", image_of(rig, IDLES))
+    entry = {"name": "worker", "docker": {"container": "worker"}, "watch": {"window_s": 4, "poll_s": 1, "grace_s": 1}}
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [entry]}))
+    world.env |= rig.client
+    world.up()
+    world.wait_until_up("worker")
+    image = rig.build("localhost/worker:3", f"CMD {json.dumps(['sh', '-c', f':; {IDLES}'])}")
+    assert world.run("deploy", "worker", image, "--reason", "test").code == 0
+    wait_for(lambda: world.ask("/watches?state=success")["items"], lambda: world.run("watches").out)
+
+
 @pytest.mark.deep
 def test_the_probe_can_be_switched_off(rig, deploy):
     watch = deploy(image_of(rig, IDLES), port=False)

@@ -63,6 +63,7 @@ class PortProbes:
         self._lock = Lock()
         self._running: dict[str, Future[None]] = {}  # by container id, like the next
         self._answers: dict[str, _Answer] = {}
+        self._listeners: set[str] = set()  # the containers whose running probe waits for their first port
         self._ended_s: dict[str, float] = {}  # by the id of a helper: since when it is known not to run
 
     # Before an update, and at the end of its watch
@@ -75,6 +76,8 @@ class PortProbes:
         if last is not None and self._clock.monotonic() - last.at_s < FRESH_S:
             return False
         selector = spec_of(service).selector
+        if container.id in self._listeners and not any(each.ports for each in self._state.listened(selector)):
+            return False  # like its predecessors it has opened no port, so that probe would run until its time limit
         self._begin(container, lambda: self._ask(selector, container, confirm_s))
         return container.id in self._running
 
@@ -129,7 +132,11 @@ class PortProbes:
     def _listen(self, container: Container) -> None:
         port_wait = self._state.history(container.id).port_wait
         awaited = () if port_wait is None else port_wait.ports
-        facts = self._probe(container, "listen", wait_s=LISTEN_S, awaited=awaited)
+        self._listeners.add(container.id)
+        try:
+            facts = self._probe(container, "listen", wait_s=LISTEN_S, awaited=awaited)
+        finally:
+            self._listeners.discard(container.id)
         if facts.get("listened"):
             self._state.update(container.id, listened=True)
         if "ports" in facts:
