@@ -1107,6 +1107,7 @@ def test_a_snapshot_undoes_a_job_only_if_that_mounts_it_and_no_dependency_has_da
         assert history.play() == [], history.oracle.trace()
         assert any("data outside the snapshot" in each["text"] for _, each in world.messages) == elsewhere
         assert len(world.get("/incidents?state=open")["items"]) == elsewhere, history.oracle.trace()
+        assert not any("data stays as the release left it" in each["text"] for _, each in world.messages)
 
 
 @pytest.mark.parametrize(

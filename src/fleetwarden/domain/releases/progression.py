@@ -226,7 +226,8 @@ def _with_outcome(release: Release, outcome: Outcome, rollout: Rollout | None, n
         return release
     # The rollout has halted, so record what it has left of the data.
     if rollout.leaves_migrated_data:
-        release = replace(release, unrestored=versions.DATA_STAYS)
+        restored_in_part = rollout.data is DataState.RESTORED
+        release = replace(release, unrestored=versions.UNCOVERED_DATA if restored_in_part else versions.DATA_STAYS)
     if rollout.keeps_writes:
         return release
     restored = release.is_copied and not release.unrestored
