@@ -78,6 +78,7 @@ class Stack:
         self.site, self.name, self.port, self.file = site, name, port, folder / f"{name}.yml"
         self.file.write_text(json.dumps(self._definition()))
         self._publish("servers", ["PGDATA=/data/pg", "PGHOST=127.0.0.1", "PGUSER=postgres"], {})
+        self._publish("redis", [], {})  # the plane recognises a database server by its name
 
     def _definition(self):
         repository, restart = "{}:{}/{}".format(*REGISTRY, self.name), {"restart": "unless-stopped"}
@@ -97,7 +98,7 @@ class Stack:
         nginx = {"command": ["nginx", "-e", "stderr", "-c", "/app/front.conf"], "ports": [f"127.0.0.1:{self.port}:80"]}
         services = {
             "db": server | db | check(5, "pg_isready"),
-            "cache": server | {"command": redis, "volumes": ["cache:/data"]},
+            "cache": server | {"image": f"{repository}/redis", "command": redis, "volumes": ["cache:/data"]},
             "migrate": program("migrate"),
             "web": program("web", **needs) | restart | check(1, "wget", "-qO-", "http://127.0.0.1:8080/"),
             "worker": program("worker", **needs) | restart,
