@@ -7,7 +7,7 @@ import pytest
 
 from tests.acceptance.containers.test_from_labels import bare
 from tests.acceptance.manual.transcripts import Step
-from tests.docker_rig import PROBE, ROOT, code_blocks
+from tests.docker_rig import PROBE
 from tests.histories.guarantees.soak.link import serving
 from tests.ntfy import ntfy
 from tests.registries import SERVES, login_file, real_registry
@@ -21,6 +21,12 @@ SHOP = "shop"  # it takes the bad release, since a fourth deploy within an hour 
 BACKUP_S = 70  # longer than an outage may last without a page
 MEND = "until docker exec mail rm /tmp/broken; do sleep 1; done"  # a repair may be restarting the container
 PATIENCE_S = 900
+UNDONE = (
+    "shop crashed during its start",
+    "FATAL: cannot read its settings",
+    "It served again 13 s after the failure was found.",
+    "1.3 will not be tried again.",
+)
 FIELDS_OF_0_4 = {
     *("kind", "severity", "service", "summary", "text", "key", "resolved", "link", "command", "incident", "approval"),
     *("cause", "output", "blocked_by", "count", "time", "message"),
@@ -135,8 +141,7 @@ def test_a_week_sends_few_messages_and_only_the_outage_is_urgent(bare, rig, ntfy
     assert [title.startswith("home-mail is down") for title in urgent] == [True], shown
     assert [each["priority"] for each in phone if each["title"] == "4 updated"] == [2, 2, 2], shown
     [undone] = [each for each in phone if each["title"] == "home-shop is back up on 1.0, after 1.3 failed"]
-    [in_readme] = [block for block in code_blocks(ROOT / "README.md") if block[0] == undone["title"]]
-    assert Step("", in_readme[1:]).missing_from(undone["message"]) == []
+    assert Step("", UNDONE).missing_from(undone["message"]) == []
     hooks = [body for _, body in webhook.accepted]
     assert all(set(body) == {*FIELDS_OF_0_4, "code"} for body in hooks)
     assert {body["kind"] for body in hooks} >= {"action", "incident", "rollout"}

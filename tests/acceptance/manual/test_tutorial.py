@@ -27,7 +27,7 @@ def wait_as_a_reader(world, command, service):
 @pytest.mark.parametrize(
     ("path", "example", "service"),
     [
-        ("README.md", "01-quickstart", "web"),
+        ("README.md#watch-a-repair", "01-quickstart", "web"),
         pytest.param("docs/tutorial.md#restarts-and-autoscaling", "01-quickstart", "web", marks=pytest.mark.deep),
         ("docs/tutorial.md#approvals", "02-approvals", "hello"),
     ],
