@@ -18,7 +18,8 @@ def releases_in_progress(tx: Tx) -> tuple[Mapping[str, str], Mapping[str, str]]:
     growing: dict[str, str] = {}
     for name, history in tx.releases.open().items():
         if release := history.watched or next((each for each in history.releases if each.undecided), None):
-            watched = show_id("X", release.action_seq) if release.action_seq else f"version {release.revision.version}"
+            version = f"version {release.revision.version}" if release.revision.version else "its release"
+            watched = show_id("X", release.action_seq) if release.action_seq else version
             growing[name] = f"the watch of {watched} is still running"
     for record in tx.outbox.in_state(*OPEN_RECORDS):
         stepped = record.rollout is not None and record.state is OutboxState.RUNNING

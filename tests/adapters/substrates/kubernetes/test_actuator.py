@@ -104,6 +104,21 @@ def test_a_rollback_restores_the_whole_pod_template_of_its_revision(bench, kube,
     assert (bench.see(service).template, bench.see(service).ready) == (stable, 1)
 
 
+@pytest.mark.parametrize("kind", ["Deployment", pytest.param(STATEFUL, marks=pytest.mark.deep)])
+def test_a_pod_with_a_sidecar_and_no_named_container_is_rolled_back_by_its_template(bench, kube, kind):
+    def rollback(template):
+        call = bench.call(Kind.ROLLBACK, service, definition=template)
+        return replace(call, request=replace(call.request, revision=Revision(version="", definition=template)))
+
+    kube.create(replicas=0, kind=kind, sidecar=True)
+    service = bench.declare(kind=kind)
+    stable = bench.see(service).template
+    kube.kubectl("set", "image", f"{kind}/web", f"main={V2}")
+    refused(bench, rollback("0" * 32), "configuration_changed", "no longer keeps that revision")
+    assert bench.actuator.actuate(rollback(stable)).ok
+    assert [each["image"] for each in kube.get(kind=kind)["spec"]["template"]["spec"]["containers"]] == [V1, V1]
+
+
 def test_a_rollback_of_a_checksum_annotation_says_that_the_configuration_was_not_restored(bench, kube):
     kube.create(replicas=1)
     service = bench.declare()

@@ -16,7 +16,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.kubernetes import disruption, drain, events, field_owners, repair
 from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
-from fleetwarden.adapters.substrates.kubernetes.history import template_patch, unrestored
+from fleetwarden.adapters.substrates.kubernetes.history import kept_template, template_patch, unrestored
 from fleetwarden.adapters.substrates.kubernetes.objects import (
     ACTION,
     PODS,
@@ -146,19 +146,26 @@ class KubernetesActuator:
         ):
             detail += f" ({effect})"
         if request.kind == Kind.ROLLBACK and request.revision is not None and request.revision.definition:
-            image_only = patch["spec"]["template"]
+            image_only, digest = patch["spec"]["template"], request.revision.definition
             try:
-                template = template_patch(reader.api, spec, workload, request.revision.definition, image_only)
+                if _names_only_template(request):
+                    template = kept_template(reader.api, spec, workload, digest)
+                else:
+                    template = template_patch(reader.api, spec, workload, digest, image_only)
             except OutcomeUnknown as error:  # of a dry run
                 raise NotCalled(str(error)) from error
             except Refused as error:
+                if _names_only_template(request):
+                    message = f"its earlier pod template cannot be restored: {error}"
+                    raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
                 if workload.spec.template.images.get(workload.container(spec.container)) == _image(request):
                     message = f"only other fields than the image differ, and they cannot be restored: {error}"
                     raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
                 shortfall = f"other fields of the pod template differ from that revision and were not restored: {error}"
             else:
                 patch["spec"]["template"] = template
-                detail += "" if template is image_only else ", and restored the rest of its pod template"
+                has_more = template is not image_only and not _names_only_template(request)
+                detail += ", and restored the rest of its pod template" if has_more else ""
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
@@ -271,6 +278,12 @@ def _image(request: ActionRequest) -> str:
     return image
 
 
+def _names_only_template(request: ActionRequest) -> bool:
+    """Whether it returns to a revision without a version, as that of a pod with several containers and no main one."""
+    has_template = request.revision is not None and bool(request.revision.definition)
+    return request.kind == Kind.ROLLBACK and has_template and not request.params.get("version")
+
+
 def _check_request(request: ActionRequest, service: Service) -> None:
     if not isinstance(service.spec, KubernetesSpec):
         raise Refused(f"{service.name} has no kubernetes block", code="no_identity", hint="add one in fleet.yml")
@@ -315,6 +328,8 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
             )
     elif "replica" not in request.params and (blocker := workload.rollout_blocker):
         raise Refused(f"{blocker} keeps {spec} from replacing its pods", code="rollout_blocked", hint="remove it first")
+    elif _names_only_template(request):
+        return
     elif request.kind in ROLLOUTS and _image(request) and not workload.container(spec.container):
         hint = f"set kubernetes.container to one of {', '.join(workload.spec.template.images)}"
         raise Refused(f"{spec} has several containers", code="unknown_container", hint=hint)
@@ -342,6 +357,8 @@ def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str
     elif request.kind == Kind.RESTART:
         change = {"template": {"metadata": {"annotations": {ACTION: call.key}}}}
         detail = f"started a restart of {spec}"
+    elif _names_only_template(request):
+        change, detail = {"template": {}}, f"restored the earlier pod template of {spec}"  # the caller looks that up
     else:
         template, image = workload.spec.template, _image(request)
         change = {"template": template.image_patch(workload.container(spec.container), image)}

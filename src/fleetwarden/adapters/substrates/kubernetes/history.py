@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -25,7 +25,7 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.releases.differences import RevisionSettings, flattened
 
-__all__ = ["kept_settings", "template_patch", "unrestored"]
+__all__ = ["kept_settings", "kept_template", "template_patch", "unrestored"]
 
 _CONFIGURATION_MARK = re.compile("checksum|hash|reloader", re.IGNORECASE)
 
@@ -66,11 +66,25 @@ def template_patch(
     spellings = dict.fromkeys((wanted, unpinned(wanted)))  # a rollback may pin the template's tag
     if any(restores(_with_image(image_patch, name, image)) for image in spellings):
         return image_patch
-    for template in _templates(api, spec, workload):
-        if any(each["name"] == name and each["image"] in spellings for each in template["spec"]["containers"]):
-            template["metadata"].get("labels", {}).pop("pod-template-hash", None)
-            if restores(whole := {**template, "$patch": "replace"}):
-                return _with_image(whole, name, wanted)
+
+    def has_image(template: Mapping[str, Any]) -> bool:
+        return any(each["name"] == name and each["image"] in spellings for each in template["spec"]["containers"])
+
+    return _with_image(kept_template(api, spec, workload, digest, has_image), name, wanted)
+
+
+def kept_template(
+    api: Api,
+    spec: KubernetesSpec,
+    workload: Workload,
+    digest: str,
+    may_match: Callable[[Mapping[str, Any]], bool] = bool,
+) -> Mapping[str, Any]:
+    """The patch that replaces the whole pod template by the kept one with this digest. Raises like `template_patch`."""
+    for template in filter(may_match, _templates(api, spec, workload)):
+        template["metadata"].get("labels", {}).pop("pod-template-hash", None)
+        if _rendered_digest(api, spec, whole := {**template, "$patch": "replace"}) == digest:
+            return whole
     raise Refused("Kubernetes no longer keeps that revision")
 
 
