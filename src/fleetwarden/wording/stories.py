@@ -270,7 +270,14 @@ def _duration(incident: Incident) -> str:
 
 
 def approval(
-    pending: ActionApproval, obstacle: str, state: str, snapshot: Release | None, notes: str, zone: tzinfo
+    pending: ActionApproval,
+    obstacle: str,
+    state: str,
+    snapshot: Release | None,
+    notes: str,
+    zone: tzinfo,
+    *,
+    has_alert: bool = False,
 ) -> Text:
     """Ask for an approval. `state` is the service's `condition`, and `notes` links to those of a new version."""
     request = pending.request
@@ -279,17 +286,17 @@ def approval(
     lasting = _unless_in(obstacle, [request.lasting_effect])
     details = _sentences([purpose, *(restore or [obstacle]), *lasting, describe_needed(pending.needed)])
     return Text(
-        title=_titled(state or _condition_at(request), _occasion(request), _question(request)),
+        title=_titled(state or _condition_at(request), _occasion(request, has_alert=has_alert), _question(request)),
         details=(*details, f"Notes: {notes}") if notes else details,
         step="Approve or reject",
     )
 
 
-def _occasion(request: ActionRequest) -> str:
+def _occasion(request: ActionRequest, *, has_alert: bool) -> str:
     """Say what is wrong with the service of a request, or return "" if its state says it all."""
-    if request.is_remedy:
-        return "an alert fires"
-    return "its release has failed" if request.source == Source.DEPLOY_WATCH and request.kind == Kind.ROLLBACK else ""
+    if request.source == Source.DEPLOY_WATCH and request.kind == Kind.ROLLBACK and not request.is_remedy:
+        return "its release has failed"
+    return "an alert fires" if request.is_remedy or has_alert else ""
 
 
 def _condition_at(request: ActionRequest) -> str:

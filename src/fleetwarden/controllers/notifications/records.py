@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.state.application_reports import members_of
 from fleetwarden.controllers.state.names import incident_names, version_names
+from fleetwarden.controllers.state.symptoms import open_alerts
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.failures import Failing, Note
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
@@ -135,6 +136,9 @@ class StoredRecords:
     def state_of(self, service: str) -> tuple[str, Fault | None, ObservedService | None]:
         """Return a subject with its fault and its last observation, which show whether it serves."""
         return service, self.faults.get(service), self._surroundings.seen(service)
+
+    def has_alert(self, service: str) -> bool:
+        return any(each.firing for each in open_alerts(self._tx, [service]).get(service, ()))
 
     def release_of(self, action: OutboxRecord) -> Release | None:
         releases = self._tx.releases.of(action.request.target).releases

@@ -95,7 +95,8 @@ def stable(
             return Escalate(reason=f"{failed}, and an older version is restored only if you name it")
         reason = _unfit(release, service, known)
         if not reason:
-            return _target(release, left, leaving)
+            later = (each for each in ranked if each.number > release.number and not _unfit(each, service, known))
+            return _target(release, left, leaving, passed_over=len(list(later)))
         skipped.append(f"{release.revision.version or 'an earlier definition'} {reason}")
     dormant = next((each for each in history.releases if each.dormant and not each.revision.matches(leaving)), None)
     if dormant is not None and not skipped and not _unfit(dormant, service, known):
@@ -122,9 +123,10 @@ def _unfit(release: Release, service: Service, known: Restorable) -> str:
     return "" if same else "has a different definition than when it passed"
 
 
-def _target(release: Release, left: Release | None, leaving: Revision) -> Target:
+def _target(release: Release, left: Release | None, leaving: Revision, *, passed_over: int) -> Target:
     """Return `release` as the target of a rollback from the revision `leaving`, whose release is `left`.
 
+    `passed_over` counts the later releases that were ready too, and rank below `release`.
     The rollback's parameters usually name only the version. They name the definition too if both revisions have the
     same version, or if another tool made `left`, and so may have changed more than the image.
     """
@@ -135,7 +137,10 @@ def _target(release: Release, left: Release | None, leaving: Revision) -> Target
     if release.phase is Phase.PASSED and release.watch_seq and not leaves_external:
         reason = f"{name} passed watch {show_id('V', release.watch_seq)}"
     else:
-        reason = f"{name} was the last to be fully ready"
+        reason = f"{name} was fully ready" if passed_over else f"{name} was the last to be fully ready"
+    if passed_over:
+        later = f"{passed_over} later, unverified releases" if passed_over > 1 else "a later, unverified release"
+        reason = f"{reason} (the rollback passes over {later})"
     if release.alert:
         reason = f"{reason}, although the alert {release.alert} fired while it ran"
     if revision.definition and (leaves_external or same_version):
