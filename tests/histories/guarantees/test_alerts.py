@@ -127,6 +127,17 @@ def test_a_rollback_passes_over_a_release_that_was_replaced_in_its_watch():
         release(world, BAD, wait_s=25)
         release(world, ALSO_BAD, wait_s=200)
         assert (builds(world), len(world.get("/actions")["items"])) == ({Build()}, 1)
+        decisions = str(world.get("/decisions")["items"])
+        assert ("passes over a later, unverified release" in decisions, "the last to be" in decisions) == (True, False)
+
+
+def test_a_persons_request_for_approval_says_that_an_alert_fires():
+    with running(needs_approval=("restart",)) as world:
+        world.send_alert(payload("web", "firing", world.now()))
+        world.wait(20)
+        world.command("restart", "web", "--reason", "it fails")
+        world.wait(60)
+        assert "web is up, but an alert fires. Approve the restart?" in [each.title for _, each in world.phone]
 
 
 def test_a_release_that_answers_500_to_the_port_probe_is_not_up_and_has_not_passed_every_check():

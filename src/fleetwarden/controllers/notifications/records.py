@@ -137,7 +137,7 @@ class StoredRecords:
         """Return a subject with its fault and its last observation, which show whether it serves."""
         return service, self.faults.get(service), self._surroundings.seen(service)
 
-    def has_alert(self, service: str) -> bool:
+    def is_alerting(self, service: str) -> bool:
         return any(each.firing for each in open_alerts(self._tx, [service]).get(service, ()))
 
     def release_of(self, action: OutboxRecord) -> Release | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Mapping
 from threading import Event
 from typing import Any
 
@@ -146,26 +147,11 @@ class KubernetesActuator:
         ):
             detail += f" ({effect})"
         if request.kind == Kind.ROLLBACK and request.revision is not None and request.revision.definition:
-            image_only, digest = patch["spec"]["template"], request.revision.definition
-            try:
-                if _names_only_template(request):
-                    template = kept_template(reader.api, spec, workload, digest)
-                else:
-                    template = template_patch(reader.api, spec, workload, digest, image_only)
-            except OutcomeUnknown as error:  # of a dry run
-                raise NotCalled(str(error)) from error
-            except Refused as error:
-                if _names_only_template(request):
-                    message = f"its earlier pod template cannot be restored: {error}"
-                    raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
-                if workload.spec.template.images.get(workload.container(spec.container)) == _image(request):
-                    message = f"only other fields than the image differ, and they cannot be restored: {error}"
-                    raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
-                shortfall = f"other fields of the pod template differ from that revision and were not restored: {error}"
-            else:
-                patch["spec"]["template"] = template
-                has_more = template is not image_only and not _names_only_template(request)
-                detail += ", and restored the rest of its pod template" if has_more else ""
+            image_only = patch["spec"]["template"]
+            template, shortfall = _earlier_template(call, request.revision.definition, workload, reader, image_only)
+            patch["spec"]["template"] = template
+            if template is not image_only and not _names_only_template(request):
+                detail += ", and restored the rest of its pod template"
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
@@ -368,3 +354,25 @@ def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str
             detail += ", which it had: no pod is replaced"
     metadata = {"uid": workload.metadata.uid, "resourceVersion": workload.metadata.resource_version}
     return {"metadata": {**metadata, "annotations": annotations}, "spec": change}, detail
+
+
+def _earlier_template(
+    call: ActuationCall, digest: str, workload: Workload, reader: Reader, image_only: Mapping[str, Any]
+) -> tuple[Mapping[str, Any], str]:
+    """The patch of the pod template for a rollback, and what it fails to restore. Raises Refused if that is all."""
+    request, spec = call.request, spec_of(call.service)
+    try:
+        if _names_only_template(request):
+            return kept_template(reader.api, spec, workload, digest), ""
+        return template_patch(reader.api, spec, workload, digest, image_only), ""
+    except OutcomeUnknown as error:  # of a dry run
+        raise NotCalled(str(error)) from error
+    except Refused as error:
+        if _names_only_template(request):
+            message = f"its earlier pod template cannot be restored: {error}"
+        elif workload.spec.template.images.get(workload.container(spec.container)) == _image(request):
+            message = f"only other fields than the image differ, and they cannot be restored: {error}"
+        else:
+            shortfall = f"other fields of the pod template differ from that revision and were not restored: {error}"
+            return image_only, shortfall
+        raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
