@@ -22,8 +22,8 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="default: random")
     parser.add_argument("--releases", type=int, default=50, help="default: 50")
     parser.add_argument("--kinds", nargs="+", choices=KINDS, help="play these releases instead, without events")
-    example = json.dumps(START_FIRST)
-    parser.add_argument("--rollout", type=json.loads, default={}, help=f"settings of web and worker, such as {example}")
+    parser.add_argument("--start-first", action="store_true", help="deploy without downtime, and so without a snapshot")
+    parser.add_argument("--rollout", type=json.loads, default={}, help="further settings of web and worker, as JSON")
     options = parser.parse_args()
     if options.releases < 1:
         parser.error("--releases must be at least 1")
@@ -35,7 +35,8 @@ def main():
     folder = Path(tempfile.mkdtemp(prefix="fw-year-", dir="/tmp"))
     print(f"Seed {options.seed}. The plane's files and messages are in {folder}.", flush=True)
     chosen = options.kinds and releases_of((kind, "") for kind in options.kinds)
-    year = play(chosen or generate(options.seed, options.releases), folder, options.rollout)
+    rollout = START_FIRST | options.rollout if options.start_first else options.rollout
+    year = play(chosen or generate(options.seed, options.releases), folder, rollout)
     print(report(year))
     return bool(year.findings)
 
