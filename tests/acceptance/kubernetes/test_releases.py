@@ -122,3 +122,20 @@ def test_a_release_into_a_paused_deployment_is_judged_once_it_is_resumed(plane, 
     kube.kubectl("rollout", "resume", "deployment/web")
     [execution] = plane.until(lambda: plane.items("/executions"))
     assert (execution["kind"], kube.image()) == ("rollback_service", V1)
+
+
+def test_a_pod_with_a_sidecar_is_rolled_back_without_a_named_container(plane, kube):
+    def images():
+        return [each["image"] for each in kube.get()["spec"]["template"]["spec"]["containers"]]
+
+    kube.create(replicas=1, sidecar=True)
+    plane.declare({"name": "web", "kubernetes": kube.block()})
+    plane.up()
+    plane.until(lambda: plane.items("/services/web/releases"))
+    kube.kubectl("set", "image", "deployment/web", f"main={V2}")
+    plane.until(lambda: plane.items("/watches"))
+    ran = plane.run("rollback", "web", "--reason", "it answers with errors")
+    assert ran.code == 0, ran
+    plane.until(lambda: images() == [V1, V1])
+    [rollback] = plane.until(lambda: plane.items("/executions"))
+    assert "restored the earlier pod template" in rollback["detail"]

@@ -39,6 +39,7 @@ from fleetwarden.domain.errors import Conflict, FleetError, NotCalled, OutcomeUn
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.releases.gitops import undone_by_sync
+from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.releases.versions import ROLLOUTS, STILL_DECLARED_BY, UNRESTORED
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.drain import DrainEvidence, DrainProvider
@@ -146,9 +147,9 @@ class KubernetesActuator:
             effect := disruption.check_rollout(reader, spec, workload, request)
         ):
             detail += f" ({effect})"
-        if request.kind == Kind.ROLLBACK and request.revision is not None and request.revision.definition:
+        if digest := _template_digest(request):
             image_only = patch["spec"]["template"]
-            template, shortfall = _earlier_template(call, request.revision.definition, workload, reader, image_only)
+            template, shortfall = _earlier_template(call, digest, workload, reader, image_only)
             patch["spec"]["template"] = template
             if template is not image_only and not _names_only_template(request):
                 detail += ", and restored the rest of its pod template"
@@ -266,8 +267,14 @@ def _image(request: ActionRequest) -> str:
 
 def _names_only_template(request: ActionRequest) -> bool:
     """Whether it returns to a revision without a version, as that of a pod with several containers and no main one."""
-    has_template = request.revision is not None and bool(request.revision.definition)
-    return request.kind == Kind.ROLLBACK and has_template and not request.params.get("version")
+    return bool(_template_digest(request)) and not request.params.get("version")
+
+
+def _template_digest(request: ActionRequest) -> str:
+    """The digest of the pod template that a rollback restores, or "". A request has no revision before its decision."""
+    if request.kind != Kind.ROLLBACK:
+        return ""
+    return str(request.params.get(DEFINITION, "")) if request.revision is None else request.revision.definition
 
 
 def _check_request(request: ActionRequest, service: Service) -> None:
