@@ -156,7 +156,7 @@ def test_a_person_takes_lists_and_exports_a_copy(world, rig, notes):
     assert exported(world, copy["id"]) == exported(world, copy["id"], "/data/db/rows") == {"data/db/rows": "1\n2\n3\n"}
     for path in ("/data/missing", "/data/.link/x", "/data/../etc"):
         assert "has no /" in world.run("snapshots", "export", "shop-web", copy["id"], path).err
-    assert "exported /data/db/rows in the copy of shop-web from" in str(world.ask("/journal?kind=snapshot"))
+    assert "an export of /data/db/rows in the copy of shop-web from" in str(world.ask("/journal?kind=snapshot"))
 
 
 def test_files_outside_the_volumes_are_saved_and_named(world, rig, notes):

@@ -89,7 +89,7 @@ class SnapshotOperations:
         return {"service": name, "id": snapshot}
 
     def files(self, caller: Caller, name: str, snapshot: str, path: str) -> responses.SnapshotFiles:
-        keeper, service, found, path = self._opened(caller, name, snapshot, path, "listed")
+        keeper, service, found, path = self._opened(caller, name, snapshot, path, "a listing")
         listing = keeper.snapshot_files(service, found, path)
         items: Sequence[responses.SnapshotFile] = [
             {
@@ -103,18 +103,18 @@ class SnapshotOperations:
         return {"items": [*items], "total": listing.total}
 
     def export(self, caller: Caller, name: str, snapshot: str, path: str) -> Iterator[bytes]:
-        keeper, service, found, path = self._opened(caller, name, snapshot, path, "exported")
+        keeper, service, found, path = self._opened(caller, name, snapshot, path, "an export")
         return keeper.export_snapshot(service, found, path)
 
     def _opened(
-        self, caller: Caller, name: str, snapshot: str, path: str, verb: str
+        self, caller: Caller, name: str, snapshot: str, path: str, reading: str
     ) -> tuple[SnapshotKeeper, Service, Snapshot, str]:
-        """Check and record that an administrator reads a copy, which has the service's secrets too."""
+        """Check and record an administrator's request to read a copy, which has the service's secrets too."""
         service = self._service(caller, name, Role.ADMIN)
         keeper, path = self._keeper(service), posixpath.normpath("/" + path.lstrip("/"))
         if not (found := _find(keeper, service, snapshot)).complete:
             raise Conflict(f"the snapshot {snapshot} is incomplete", hint=f"fleetwarden snapshots list {name}")
-        deed = f"{verb} {'' if path == '/' else f'{path} in '}{_named(name, found)}"
+        deed = f"requested {reading} of {'' if path == '/' else f'{path} in '}{_named(name, found)}"
         self._rules.run("snapshot_read", caller, lambda _: [], lambda tx: _journal(tx, caller, name, snapshot, deed))
         return keeper, service, found, path
 
