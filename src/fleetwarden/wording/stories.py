@@ -277,26 +277,31 @@ def approval(
     notes: str,
     zone: tzinfo,
     *,
-    has_alert: bool = False,
+    alert: str = "",
 ) -> Text:
-    """Ask for an approval. `state` is the service's `condition`, and `notes` links to those of a new version."""
+    """Ask for an approval. `state` is the service's `condition`, and `alert` names one that fires for it.
+
+    `notes` links to the release notes of a new version.
+    """
     request = pending.request
     restore = () if snapshot is None else _restore_warning(snapshot, zone)
     purpose = f"{request.asked_by} asks for it: {request.reason}" if request.is_manual else request.reason
     lasting = _unless_in(obstacle, [request.lasting_effect])
     details = _sentences([purpose, *(restore or [obstacle]), *lasting, describe_needed(pending.needed)])
     return Text(
-        title=_titled(state or _condition_at(request), _occasion(request, has_alert=has_alert), _question(request)),
+        title=_titled(state or _condition_at(request), _occasion(request, alert), _question(request)),
         details=(*details, f"Notes: {notes}") if notes else details,
         step="Approve or reject",
     )
 
 
-def _occasion(request: ActionRequest, *, has_alert: bool) -> str:
+def _occasion(request: ActionRequest, alert: str) -> str:
     """Say what is wrong with the service of a request, or return "" if its state says it all."""
-    if request.source == Source.DEPLOY_WATCH and request.kind == Kind.ROLLBACK and not request.is_remedy:
+    if request.is_remedy:
+        return "an alert fires"
+    if request.source == Source.DEPLOY_WATCH and request.kind == Kind.ROLLBACK:
         return "its release has failed"
-    return "an alert fires" if request.is_remedy or has_alert else ""
+    return alert and f"the alert {alert} fires"
 
 
 def _condition_at(request: ActionRequest) -> str:

@@ -137,7 +137,8 @@ def test_a_persons_request_for_approval_says_that_an_alert_fires():
         world.wait(20)
         world.command("restart", "web", "--reason", "it fails")
         world.wait(60)
-        assert "web is up, but an alert fires. Approve the restart?" in [each.title for _, each in world.phone]
+        titles = [each.title for _, each in world.phone]
+        assert "web is up, but the alert HighErrorRate fires. Approve the restart?" in titles
 
 
 def test_a_release_that_answers_500_to_the_port_probe_is_not_up_and_has_not_passed_every_check():

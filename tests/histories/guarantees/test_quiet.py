@@ -112,6 +112,23 @@ def test_a_fix_that_overtakes_a_restore_says_that_the_data_was_not_restored():
         assert (len(world.copies("web")), world.copies("web")[-1]) == (3, before_failure)
 
 
+def test_a_deploy_that_fails_after_a_rollback_is_not_blamed_on_that_rollback(monkeypatch):
+    failures, facts_of = [], StoredRecords.facts_of
+
+    def recording(records, incident):
+        facts = facts_of(records, incident)
+        failures.append(facts.failed)
+        return facts
+
+    with running(WEB) as world:
+        release(world, "late")
+        heard(world)
+        monkeypatch.setattr(StoredRecords, "facts_of", recording)
+        release(world, "crash", number=3)
+        assert heard(world)[-1] == ("normal", "web is back up on 1.0, after 3.0 failed")
+    assert {each.running_has_served for each in failures if each and each.version == "3.0"} == {False}
+
+
 def test_an_outage_of_a_registry_is_one_message():
     with running(*THREE) as world, during(world, "registry_outage"):
         [(_, title)] = heard(world, 3600)

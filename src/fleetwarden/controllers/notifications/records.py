@@ -137,8 +137,9 @@ class StoredRecords:
         """Return a subject with its fault and its last observation, which show whether it serves."""
         return service, self.faults.get(service), self._surroundings.seen(service)
 
-    def is_alerting(self, service: str) -> bool:
-        return any(each.firing for each in open_alerts(self._tx, [service]).get(service, ()))
+    def firing_alert(self, service: str) -> str:
+        """Return the name of the newest alert that fires for a service, or ""."""
+        return next((each.name for each in open_alerts(self._tx, [service]).get(service, ()) if each.firing), "")
 
     def release_of(self, action: OutboxRecord) -> Release | None:
         releases = self._tx.releases.of(action.request.target).releases
@@ -212,6 +213,7 @@ class StoredRecords:
         history, release = min(candidates, key=lambda each: (each[1].halted, each[0].service != incident.subject))
         names, current = self.names(history.service), history.current or release
         first_run = min(each.number for each in history.releases if each.revision.matches(current.revision))
+        has_undone_it = current.is_rollback and current.number > release.number  # an earlier rollback undid another
         return FailedRelease(
             service=history.service,
             release=release,
@@ -219,8 +221,8 @@ class StoredRecords:
             running=short(current.name, names) or "another revision",
             runs_earlier=current.is_rollback or first_run < release.number,
             notes=tuple(self._notes(history, release)),
-            running_has_failed=current.is_rollback and current.failure is not None,
-            running_has_served=current.is_rollback and current.ready_at is not None,
+            running_has_failed=has_undone_it and current.failure is not None,
+            running_has_served=has_undone_it and current.ready_at is not None,
             declared_by=self._declared_by(current),
         )
 

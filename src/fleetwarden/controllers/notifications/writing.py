@@ -98,8 +98,8 @@ def _told(story: Story, recipient: Recipient, records: StoredRecords) -> tuple[T
             names, notes = records.requested(request)
             state = stories.condition(*records.state_of(request.target))
             obstacle, snapshot = records.obstacle_of(approval), records.snapshot_of(request)
-            alerts = records.is_alerting(request.target)
-            return stories.approval(approval, obstacle, state, snapshot, notes, recipient.zone, has_alert=alerts), names
+            alert = records.firing_alert(request.target)
+            return stories.approval(approval, obstacle, state, snapshot, notes, recipient.zone, alert=alert), names
         case Report(lines=lines):
             return stories.report(lines, speaker), {}
 
