@@ -34,7 +34,7 @@ class Shop:
     def __init__(self, world, rig, images, folder):
         self.world, self.rig, self.images, self.folder = world, rig, images, folder
 
-    def up(self, *, worker=False, db=(), mounts=(), old=OLD, **others):
+    def up(self, *, worker=False, job=None, db=(), mounts=(), old=OLD, **others):
         (self.folder / "db").mkdir()
         (self.folder / "db").chmod(0o777)
         self.images.push("shop", "latest", "1", old)
@@ -45,13 +45,17 @@ class Shop:
         web |= {"restart": "always"}
         web |= {"depends_on": {"db": {"condition": "service_healthy"}}, "labels": {"fleetwarden.follow": "digest"}}
         services = {"db": server | dict(db), "web": web, **others}
+        if job:
+            services["migrate"] = job | {"depends_on": dict(web["depends_on"])}
+            web["depends_on"]["migrate"] = {"condition": "service_completed_successfully"}
+            web["labels"]["fleetwarden.rollout.jobs"] = "run"
         if worker:
             services["worker"] = web | {"command": ["sh", "-c", SERVES.replace("$", "$$")]}
         (self.folder / "compose.yml").write_text(json.dumps({"services": services}))
         self.rig.docker("compose", "-p", "shop", "-f", str(self.folder / "compose.yml"), "up", "-d", "--wait")
         eventually(lambda: self.rig.answers("shop-web-1"))
         self.sql("insert into notes select generate_series(1, 50)")
-        manage(self.world, watch={"window_s": 8, "poll_s": 1, "grace_s": 1})
+        manage(self.world, hooks=bool(job), watch={"window_s": 8, "poll_s": 1, "grace_s": 1})
 
     def sql(self, statement):
         return self.rig.docker("exec", "-e", "DB_HOST=127.0.0.1", "shop-db-1", "sh", "-c", f"{SQL} '{statement}'")
@@ -84,6 +88,17 @@ def test_a_failed_migration_of_its_own_database_is_undone_unasked(world, shop, w
     assert world.ask("/approvals")["items"] == []
     assert "is not restored" not in str(world.ask("/actions"))
     assert [each for each in world.ask("/executions")["items"] if each["target"] == "shop-db"] == []
+
+
+def test_a_pruned_job_is_known_to_use_the_database_that_it_depends_on(world, rig, shop):
+    migrates = f"DB_HOST=$(echo d)b; test $VERSION = 1 || {{ {MIGRATES}; exit 3; }}".replace("$", "$$")
+    job = {"image": shop.images.shop, "volumes": OF_HOST, "command": ["sh", "-c", migrates]}
+    shop.up(job=job)
+    rig.docker("container", "prune", "--force")
+    assert shop.update(SERVES) == ["failed"]
+    shop.assert_serves_every_row()
+    [deploy] = world.ask("/actions")["items"]
+    assert ("its job migrate" in deploy["detail"], "is not restored" in deploy["detail"]) == (True, False), deploy
 
 
 @pytest.mark.deep

@@ -96,6 +96,7 @@ class Declared(Record):
     pre_start: tuple[Hook, ...] = ()
     image: str = ""
     jobs: Mapping[str, str] = {}  # in their order, the image of each service whose completion another one awaits
+    job_dependencies: Mapping[str, str] = {}  # the label `depends_on` of each, which `create` leaves empty
     followed: frozenset[str] = frozenset()  # those of them that follow a registry
     one_shots: Mapping[str, str] = {}  # the same for the others that may run to their end
     inactive: frozenset[str] = frozenset()  # the services that run only with a profile
@@ -464,12 +465,22 @@ def _with_jobs(declared: Declared, project: Mapping[str, Any], own: str) -> Decl
     return replace(
         declared,
         jobs={name: image for name, image in images.items() if name in awaited},
+        job_dependencies={name: _dependency_label(needs[name]) for name in images if name in awaited},
         followed=frozenset(name for name in images if "fleetwarden.follow" in str(services[name].get("labels"))),
         one_shots={name: image for name, image in images.items() if name not in awaited and may_end(name)},
         inactive=frozenset(
             name for name in services.keys() - active if profiles.isdisjoint(services[name]["profiles"])
         ),
     )
+
+
+def _dependency_label(depends_on: Mapping[str, Any]) -> str:
+    """Return a service's `depends_on` as Compose records it on a container."""
+    entries = (
+        f"{name}:{need.get('condition', '')}:{'true' if need.get('restart') else 'false'}"
+        for name, need in depends_on.items()
+    )
+    return ",".join(entries)
 
 
 def _declared(

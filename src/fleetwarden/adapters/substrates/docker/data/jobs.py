@@ -175,6 +175,8 @@ class Jobs:
         for old in others[:1]:
             recreate.rename(operation, old, "")
             new, marks = Image(operation.version, image_id), {labels.AWAITED_BY: self._key}
+            if not labels.dependencies(old.labels):  # Compose records none for a service that it creates alone
+                marks[f"{labels.COMPOSE}depends_on"] = self._declared.job_dependencies.get(name, "")
             JobResets(operation, self._own).record(name, old, release_id, new)
             recreate.create_replacement(operation, old, *new, hold_aliases=False, marks=marks)
         return "" if others else "docker compose has created no container for it"
