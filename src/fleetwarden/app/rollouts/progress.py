@@ -208,9 +208,10 @@ def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed:
         return found(state=RolloutState.FAILED, message=message, proposing=proposing)
     if watch is not None and watch.status is WatchStatus.RUNNING:
         return _watching(record, watch, observed)
-    state = RolloutState.SUCCEEDED if release.phase is Phase.PASSED else RolloutState.UNVERIFIED
-    verdict = watch is not None and (watch.proven or release.phase is not Phase.PASSED)
-    return found(state=state, message=watch.reason if watch is not None and verdict else f"it is {release.phase}")
+    if release.phase is Phase.PASSED:  # perhaps not its own watch, but a later one
+        message = watch.reason if watch is not None and watch.proven else "it has passed a watch"
+        return found(state=RolloutState.SUCCEEDED, message=message)
+    return found(state=RolloutState.UNVERIFIED, message=f"it is {release.phase}" if watch is None else watch.reason)
 
 
 def _unless_quarantined(found: _Found, service: Service) -> _Found:

@@ -14,7 +14,7 @@ from fleetwarden.domain.incidents.notifying import new_outages, unannounced
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import Breaker
 from fleetwarden.domain.reasons import Reason
-from fleetwarden.domain.sentences import listed, sentence
+from fleetwarden.domain.sentences import capitalised, listed, sentence
 
 __all__ = ["attributed_cause", "notification_text", "recovery_title", "summarized"]
 
@@ -48,7 +48,8 @@ def notification_text(incident: Incident, group: Group) -> str:
     else:
         news = ""
     first_step = incident.steps[0].label if incident.steps else ""
-    return " ".join(sentence(part) for part in (incident.title, news, incident.progress, first_step) if part)
+    parts = (incident.title, news, capitalised(incident.progress), first_step)
+    return " ".join(sentence(part) for part in parts if part)
 
 
 def attributed_cause(fault: Fault) -> Reason | None:
