@@ -241,6 +241,9 @@ class Year(ExitStack):
         if self.backs_up:
             backups = self.managed.in_database("sh", "-c", "grep -l 'dump complete' /data/backup-*; true").split()
             self._require(len(backups) >= self.deploys, f"{self.deploys} deploys have left {len(backups)} backups")
+        else:
+            said = " ".join(each["text"] for _, each in self.webhook.received)
+            self._require("outside the snapshot" not in said, "a message says that some of its data has no copy")
         logs = [(self.plane.data / "plane.log").read_text(), *(each.text for each in self.plane.planes)]
         self._require(not any("Traceback" in log for log in logs), "the plane's log has a traceback")
 
