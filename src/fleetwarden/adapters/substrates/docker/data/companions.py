@@ -7,8 +7,10 @@ members and the observer know it.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from threading import Event
 
 from msgspec.structs import replace
@@ -70,8 +72,7 @@ class Companions:
 
     def examine(self, candidates: Sequence[Container]) -> None:
         """Find out which of these databases are the application's own. This is slow."""
-        for database in candidates:
-            found = self._examined(database)
+        for database, found in zip(candidates, _side_by_side(self._examined, candidates), strict=True):
             record = Companion(self._release, doubt=found.doubt, ports=found.ports)
             self._endpoint.state.update(database.id, companion=record)
 
@@ -121,18 +122,15 @@ class Companions:
 
     def stop(self, operation: Operation, copied: Sequence[Container]) -> None:
         """Raises Refused if a database has got another user since it was examined."""
-        for database in copied:
-            if doubt := self._examined(database).doubt:
-                raise Refused(f"its database {databases.service_of(database)} is no longer its own: {doubt}")
+        for database, found in zip(copied, _side_by_side(self._examined, copied), strict=True):
+            if found.doubt:
+                raise Refused(f"its database {databases.service_of(database)} is no longer its own: {found.doubt}")
         for database in copied:
             record = self._record(database) or Companion(self._release)
             had = addresses.assigned(json.loads(database.inspection)) or record.addresses
             self._endpoint.state.update(database.id, companion=replace(record, paused=True, addresses=had))
-            self._endpoint.state.save()
-            if database.alive:
-                stop_once_saved(operation, database)
-            if database.restarts:  # a reboot would start it, also on half of a restore
-                recreate.set_restart_policy(operation, database, "no")
+        self._endpoint.state.save()
+        _side_by_side(partial(_stop, operation), copied)
 
     def start(self, copied: Sequence[Container]) -> None:
         for database in copied:
@@ -145,11 +143,14 @@ class Companions:
     def await_start(self, operation: Operation, copied: Sequence[Container]) -> None:
         """Wait until each takes connections again, has exited, or has used up the start allowance."""
         until_s = self._endpoint.clock.monotonic() + operation.call.service.rollout.start_allowance_s
-        for database in copied:
+
+        def await_one(database: Container) -> None:
             record = self._record(database) or Companion(self._release)
             with suppress(EngineError):
                 self._await_ready(operation, database, record.ports, until_s)
             self._endpoint.state.update(database.id, companion=replace(record, paused=False))
+
+        _side_by_side(await_one, copied)
 
     def _await_ready(self, operation: Operation, database: Container, ports: Sequence[int], until_s: float) -> None:
         """Its health check is run at once, since the engine may wait a whole interval before the first one."""
@@ -164,6 +165,19 @@ class Companions:
             if fresh is None or fresh.state != "running" or fresh.serving or hooks.passes_check(operation, fresh):
                 return
             clock.wait(Event(), POLL_S)
+
+
+def _side_by_side[T](work: Callable[[Container], T], servers: Sequence[Container]) -> list[T]:
+    """Do the work on all databases at once, since their application is down meanwhile. Raises the first error."""
+    with ThreadPoolExecutor(len(servers) or 1, "docker-database") as pool:
+        return list(pool.map(work, servers))
+
+
+def _stop(operation: Operation, database: Container) -> None:
+    if database.alive:
+        stop_once_saved(operation, database)
+    if database.restarts:  # a reboot would start it, also on half of a restore
+        recreate.set_restart_policy(operation, database, "no")
 
 
 def _selector(container: Container) -> str:
