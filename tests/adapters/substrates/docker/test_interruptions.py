@@ -17,6 +17,7 @@ from tests.docker_rig import IMAGE, NEXT_IMAGE, PODMAN
 
 pytestmark = pytest.mark.needs("docker")
 STOP = ("/update", "/stop", "/wait") if PODMAN else ("/stop",)  # the writes that end a crash loop
+NO_SNAPSHOT = {"snapshot": "off"}  # a rollout with one is continued from the store, which a fresh substrate lacks
 
 
 def interrupt(bench, proxy, step, kind, service, **params):
@@ -60,12 +61,13 @@ def volumes(rig):
 
 @pytest.mark.deep
 def test_a_recreate(bench, rig, proxy, volumes):
-    assert bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).ok
+    assert bench.act(Kind.DEPLOY, bench.service(rollout=NO_SNAPSHOT), version=NEXT_IMAGE).ok
     bench.close()
     writes = proxy.writes
     steps = [each for each in enumerate(writes, 1) if "/images/create" not in each[1]]  # Podman's check of a digest
     for (step, path), image in zip(steps, cycle((IMAGE, NEXT_IMAGE)), strict=False):
-        done = interrupt(bench, proxy, step, Kind.DEPLOY, bench.service(version=image), version=image)
+        service = bench.service(version=image, rollout=NO_SNAPSHOT)
+        done = interrupt(bench, proxy, step, Kind.DEPLOY, service, version=image)
         assert done is (step == len(writes)) or "/stop" in path  # the deploy goes on after a slow one
         assert_intact(rig, 1)
         assert (rig.version("web-web-1"), rig.volumes()) == (image[-1], volumes)
@@ -73,7 +75,7 @@ def test_a_recreate(bench, rig, proxy, volumes):
 
 @pytest.mark.deep
 def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes):
-    broken, service = rig.broken_image(), bench.service()
+    broken, service = rig.broken_image(), bench.service(rollout=NO_SNAPSHOT)
     assert not bench.act(Kind.DEPLOY, service, version=broken).ok
     bench.close()
     started = next(number for number, path in enumerate(proxy.writes, 1) if path.endswith("/start"))
@@ -94,7 +96,7 @@ def test_a_reboot_between_the_stop_and_the_start_of_a_deploy_restores_the_servic
     rig.docker("exec", "web-web-1", "touch", "/own/data")
     monkeypatch.setattr(stepper._Steps, "_start", die)
     with pytest.raises(SystemExit):
-        bench.act(Kind.DEPLOY, bench.service(rollout={"snapshot": "off"}), version=NEXT_IMAGE)
+        bench.act(Kind.DEPLOY, bench.service(rollout=NO_SNAPSHOT), version=NEXT_IMAGE)
     bench.close()
     assert rig.docker("ps", "--format={{.Image}}") == ""
     rig.script("stop-engine")
