@@ -76,6 +76,7 @@ class RunningImage(Record):
     unproven: bool = False
     problem: str = ""
     version: str = ""  # its version label or what stands in for one, where the substrate shows that
+    reference: str = ""  # under which it runs, where a replacement can give the workload another one meanwhile
 
 
 @lru_cache(maxsize=4_096)

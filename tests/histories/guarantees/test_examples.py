@@ -1011,7 +1011,7 @@ def test_an_image_that_was_deployed_by_another_tag_and_rolled_back_does_not_retu
         assert world.command("rollback", "web")[0] == 0
         world.wait(900)
         assert [run.build.number for run in world.runs("web")] == [1]
-        assert "was taken back" in world.get("/updates")["items"][0]["reason"]
+        assert world.get("/updates")["items"][0]["reason"] == "2.0 was rolled back on web"
 
 
 def test_a_fix_for_one_member_ends_no_incident_while_another_is_behind_its_job():

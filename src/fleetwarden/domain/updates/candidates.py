@@ -34,6 +34,12 @@ class Follower(Record):
     def key(self) -> str:
         return offer_key(self.reference.tag, self.block)
 
+    @property
+    def is_between_images(self) -> bool:
+        """Whether `image` may still be that of an outgoing replica, while the observed version is the new one."""
+        versions = {self.image.reference, *(each.version for each in self.observed.instances)}
+        return self.observed.rolling_out or not versions <= {"", self.observed.version}
+
 
 def follower_of(service: Service, observed: ObservedService | None) -> Follower | Update:
     """The follower, or its state if there is nothing to look up."""
@@ -97,6 +103,7 @@ def compared(follower: Follower, repository: Repository | None, now: Micros) -> 
         repository=reference.repository,
         running=follower.observed.version,
         running_label=running.label or follower.image.version,
+        between_images=follower.is_between_images,
         notes=follower.block.notes or notes_of_source(running.source),
     )
     offer = None if repository is None else repository.offers.get(follower.key)

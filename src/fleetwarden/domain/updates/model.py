@@ -158,6 +158,7 @@ class Update(Record):
     source_label: str = ""
     running_label: str = ""  # this and the next may also come from a variable or a build date
     available_label: str = ""
+    between_images: bool = False  # `running_label` may be that of the image which `running` replaces
     notes: str = ""  # the link to the release notes, in which {version} stands for a version
     labels: Mapping[str, str] = {}
     seen_at: Micros | None = None
@@ -189,13 +190,11 @@ def with_urgency(update: Update, before: Update | None) -> Update:
 
 
 def with_known_images(update: Update, before: Update | None) -> Update:
-    """Add the labels of its running and its new image. A tag that has had two keeps neither.
-
-    The label of a known image does not count: during a rollback, the tag is observed with the image that it replaces.
-    """
+    """Add the labels of its running and its new image. A tag that has had two keeps neither."""
     labels = dict({} if before is None else before.labels)
-    for version, label in ((update.running, update.running_label), (update.available, update.available_label)):
-        if version and label and labels.setdefault(version, label) != label and label not in labels.values():
+    running_label = "" if update.between_images else update.running_label
+    for version, label in ((update.running, running_label), (update.available, update.available_label)):
+        if version and label and labels.setdefault(version, label) != label:
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}
     labels = {version: label for version, label in labels.items() if version in recent}

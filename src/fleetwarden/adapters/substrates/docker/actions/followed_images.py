@@ -43,6 +43,7 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoc
         platforms=tuple(filter(None, [platform or platform_of(body)])),
         built_at=built_at,
         version=own_labels(config.get("Labels") or {}, environment_of(config), version).best(built_at),
+        reference=version,
     )
 
 
