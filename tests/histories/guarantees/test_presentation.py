@@ -72,7 +72,7 @@ def test_a_reverted_deploy_leads_to_its_own_outcome():
         assert incident["progress"] == "Its earlier revision is starting again"
         code, shown = world.command(*incident["next_steps"][0]["command"].split()[1:])
         assert (code, "crashed" in shown, "Open the deploy" in user.open("/")) == (0, True, True)
-        history = user.open("/services/web").partition("History")[2]
+        history = user.open("/services/web").partition("Versions")[2]
         assert ("crashed during its start" in history, "; the old container" in history) == (True, False)
         until(world, lambda: "Apply any fix" in world.command("updates")[1])
         assert "Apply any fix" in user.open("/services/web")
@@ -182,16 +182,17 @@ def test_an_update_that_never_serves_is_aborted_from_its_incident():
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
 
 
-@pytest.mark.deep
 def test_the_link_of_an_outdated_approval_leads_to_its_successor():
     story = single(COMPOSE, replace(WEB, released_by="follow"), needs_approval=("deploy",))
     with released(story, "good") as (world, user):
         message(world, "(A-1)")
         world.begin(Event(0, "release", "web"), Build(3))
         message(world, "(A-2)")
-        assert "is not pending: superseded" in user.open("/approvals?id=A-1")
-        assert "Approve" in user.follow("deploy web 3.0")
-        assert all(f"{each} is not pending" in user.open(f"/approvals?id={each}") for each in ("A-9", "typo"))
+        ended, _, pending = user.open("/approvals?id=A-1").partition("Pending now")
+        assert "Deploy web 2.0: superseded it is no longer the newest image" in ended
+        assert re.match(r" Deploy web 3.0\? .* Reject Approve ", pending), pending
+        assert "it is no longer the newest image" in user.open("/records/A-1")
+        assert all("There is no such request" in user.open(f"/approvals?id={each}") for each in ("A-9", "typo"))
 
 
 @pytest.mark.deep
@@ -211,7 +212,9 @@ def test_commands_show_and_take_short_names():
         for words in (["updates"], ["explain", "web"], ["versions", "web"]):
             shown = world.command(*words)[1].partition("NAME")[0]
             assert (" 2.0" in shown, "@" in shown) == (True, False), shown
-        assert ("the tag 1.0" in user.open("/services/web"), ">1.0</option>" in user.page) == (False, True)
+        shown = user.open("/services/web")
+        assert "the tag 1.0" not in shown
+        assert re.search(r" 1\.0 Found running .* Roll back…", shown), shown
         assert ["move the tag" in str(each) for each in (user.page, world.get("/journal"))] == [False, True]
         assert world.command("rollback", "web", "1.0")[0] == 0
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [1])
@@ -254,7 +257,7 @@ def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old
         assert world.command("rollout", "status", "web")[1].startswith(f"web {new}")
         assert world.command(*(["rollback", "web", old] if labelled else page["command"].split()[1:]))[0] == 0
         assert re.search(rf"{new}\w* failed and (web:)?{old}\w* runs again", message(world, "Resolved")["text"])
-        assert re.search(rf"{old}\w* runs now.*{new}\w* released by another", user.open("/services/web"), re.DOTALL)
+        assert re.search(rf"{old}\w* Running .*{new}\w* Released by another", user.open("/services/web"), re.DOTALL)
 
 
 def test_each_rollback_of_a_pulled_image_moves_its_tag_back():
@@ -338,33 +341,33 @@ def test_a_phone_hears_of_a_verdict_only_if_no_incident_will_tell_it(monkeypatch
 
 
 @pytest.mark.deep
-def test_a_target_can_opt_out_of_a_second_message_about_a_storm(monkeypatch):
+def test_a_phone_gets_no_second_message_about_a_storm(monkeypatch):
     shapes = tuple(Shape(name, restart_policy=False) for name in ("web", "queue", "worker", "cache"))
     with with_targets(Story(COMPOSE, shapes, ()), monkeypatch) as world:
         for shape in shapes:
             world.begin(Event(0, "failing_starts", shape.name, 400))
         until(world, lambda: any(each["kind"] == "storm" for each in world.get("/incidents")["items"]))
-        assert delivery_states(world, "storm") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
+        assert delivery_states(world, "storm") == {"loud": "delivered", "low": "delivered"}
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("lasts_s", "brief"), [(12, "withdrawn"), (100, "delivered")])
-def test_a_target_can_opt_out_of_a_warning_about_a_stop_that_has_ended(monkeypatch, lasts_s, brief):
+@pytest.mark.parametrize("lasts_s", [12, 100])
+def test_a_quiet_target_gets_no_warning_about_a_short_stop_by_hand(monkeypatch, lasts_s):
     with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
         world.begin(stop := Event(0, "stop", "web", lasts_s))
         world.wait(lasts_s)
         world.end(stop)
-        assert delivery_states(world, "drift") == {"default": "delivered", "brief": brief, "low": brief}
+        assert delivery_states(world, "drift") == {"loud": "delivered"}
 
 
 @pytest.mark.deep
-def test_a_target_can_opt_out_of_a_missing_verdict_in_an_outage_that_it_knows_of(monkeypatch):
+def test_a_quiet_target_gets_no_message_of_its_own_about_a_missing_verdict(monkeypatch):
     with with_targets(single(COMPOSE, replace(WEB, released_by="hand")), monkeypatch) as world:
         world.begin(Event(0, "release", "web"), Build(2, "good"))
         world.wait(100)
         world.begin(Event(0, "disconnect", "web", 900))
         world.wait(300)
-        assert delivery_states(world, "watch") == {"default": "delivered", "brief": "withdrawn", "low": "delivered"}
+        assert delivery_states(world, "watch") == {"loud": "delivered"}
 
 
 @pytest.mark.deep

@@ -20,7 +20,13 @@ __all__ = ["Chapter", "chapters", "followed", "summary"]
 
 Item = Mapping[str, Any]
 LINES_SHOWN = 6
-_ENDED = {"rejected": "rejected", "expired": "expired", "voided": "not executed", "closed": "approved"}
+_ENDED = {
+    "rejected": "rejected",
+    "expired": "expired",
+    "superseded": "superseded",
+    "voided": "not executed",
+    "closed": "approved",
+}
 
 
 class Chapter(NamedTuple):
@@ -72,7 +78,7 @@ def summary(visit: Visit, story: Story) -> Card:
     if approval["status"] == "granted" and story.held:
         held = story.held.removeprefix("denied, ")
         return _card(Badge("warn", "", "pause"), f"{title}: approved, and held", held)
-    if approval["status"] in ("granted", "superseded"):
+    if approval["status"] == "granted":
         return _card(Badge("busy", ""), f"{title}: approved", "It has not begun yet.")
     return _card(badge_of(approval["status"]), f"{title}: {_ENDED[approval['status']]}", approval["note"])
 
@@ -118,7 +124,7 @@ def chapters(story: Story) -> Iterator[Chapter]:
             badge = badge_of("closed" if vote["decision"] == "approved" else "rejected")
             yield Chapter(badge, f"{badge.label} by {vote['by']}", vote["at"], quote=vote["reason"])
         has_rejection = any(vote["decision"] == "denied" for vote in approval["votes"])
-        if approval["status"] in ("expired", "voided", "rejected") and not has_rejection:
+        if approval["status"] in ("expired", "superseded", "voided", "rejected") and not has_rejection:
             badge = badge_of(approval["status"])
             yield Chapter(badge, badge.label, approval["ended_at"], approval["note"])
     if action is not None:

@@ -82,7 +82,12 @@ def _incident(visit: Visit, name: str) -> list[Card]:
     if (current := views.of_service(visit.caller, name)) is None:
         return []
     detail = views.show(visit.caller, current["id"])
-    return [cards.incident_card(detail, Steps(visit, detail).cards(), with_logs=False)]
+    steps = [_without_link_to(f"/services/{name}", each) for each in Steps(visit, detail).cards()]
+    return [cards.incident_card(detail, steps, with_logs=False)]
+
+
+def _without_link_to(page: str, card: Card) -> Card:
+    return replace(card, buttons=[each for each in card.buttons if each.page != page])
 
 
 def _in_progress(visit: Visit, service: core.Service) -> list[Card]:
