@@ -98,8 +98,8 @@ def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_clos
     world.up(FLEET_RECONCILER="false")  # only alerts cause repairs
 
     def of(state: str) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = world.ask(f"/events?state={state}&target=web")["items"]
-        return found
+        """The filter `state=firing` would leave out the event of an alert that has ended."""
+        return [each for each in world.ask("/events?target=web")["items"] if each["state"] == state]
 
     with monitored(world, firsts):
         posted(f"http://127.0.0.1:{firsts['9100']}/break")

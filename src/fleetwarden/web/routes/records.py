@@ -64,7 +64,7 @@ _ABOUT = {
     "intents": "Scale intents; `kind` is scale, rollback or override.",
     "decisions": "Decisions; a single one includes the historical `rule_text`.",
     "work": "Work items.",
-    "events": "Events; `target` is the service and `kind` the source.",
+    "events": "Events; `target` is the service and `kind` the source. `state=firing` omits alerts that have ended.",
     "reports": "Reports of passes that acted or refused.",
     "freezes": "Current and past freezes.",
     "service_overrides": "Overrides; `ended_how` is cleared, expired or replaced.",
