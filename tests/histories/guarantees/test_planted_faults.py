@@ -342,7 +342,7 @@ PLANTED = [
     (every_start_pages, "needless_page", 6),
     (the_store_fails_silently, "silent_store", 2),
     (a_recovery_has_no_allowance, "killed_start", 45),
-    (a_migration_has_no_allowance, "worse_than_twin", 131),
+    (a_migration_has_no_allowance, "worse_than_twin", 609),
     (a_pause_counts_as_a_failed_probe, "killed_serving", 23),
     (a_lost_route_counts_as_a_failed_probe, "killed_serving", 51),
     (backoff_ignores_the_rate_limit, "slow_recovery", 77),
