@@ -125,7 +125,8 @@ def test_a_stale_pull_secret_quarantines_nothing_and_the_update_is_retried(plane
     kube.settle()
     plane.until(lambda: "could not pull it" in str(plane.items("/updates")))
     assert "imagePullSecrets" in str(plane.items("/journal?kind=notice"))
-    assert "quarantine" not in str(plane.items("/journal?kind=notice"))
+    assert not any("quarantine" in each["summary"] for each in plane.items("/journal?kind=notice"))
+    assert plane.items("/quarantines") == []
     assert approve(plane, "2") == pinned
     plane.until(lambda: kube.image() == pinned)
 
