@@ -1,5 +1,7 @@
 """The Updates page in Chromium, at the width of a phone and of a laptop."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -9,6 +11,7 @@ from tests.app.test_updates import ADMIN, Fleet
 from tests.registries import SOURCE, FakeRegistry
 
 pytestmark = pytest.mark.needs("chromium")
+HELD_HEIGHT = re.compile("min-height")  # of a card, once the page has had a live update
 
 
 class Site(Fleet):
@@ -34,6 +37,7 @@ def test_an_update_is_read_skipped_deployed_and_paused_on_a_phone(fleet):
         expect(page.locator("#recent .row")).to_contain_text(["1.25.4 → 1.25.6", "Failed, undone", "first → 1.25.4"])
         expect(page.get_by_role("link", name="Notes: database")).to_have_attribute("href", SOURCE)
         check_layout(page, "updates")
+        expect(page.locator("#update-database")).to_have_attribute("style", HELD_HEIGHT)
         page.get_by_role("button", name="Skip: database").tap()
         page.get_by_text("1 skipped").tap()
         page.get_by_role("link", name="Update…: database").tap()

@@ -49,8 +49,9 @@ const livePage = (() => {
   // Show a page that the person has asked for, in place of this one.
   function show(fresh, { keepTyped = false } = {}) {
     edition++;
-    history.replaceState(null, "", fresh.address);
     steadyPage.replace(live, fresh.live, keepTyped);
+    // The address changes last. Otherwise Chromium 156 crashes if a card that was just tapped shrinks and moves.
+    history.replaceState(null, "", fresh.address);
     updated();
     if (!events) connect();
   }
