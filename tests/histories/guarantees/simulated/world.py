@@ -22,6 +22,7 @@ from structlog.testing import capture_logs
 from typer.main import get_command
 
 from fleetwarden.adapters.notifications.webhook import Webhook
+from fleetwarden.adapters.substrates.docker.workloads import inventory, last_list
 from fleetwarden.app import bootstrap
 from fleetwarden.app.assembly import substrates
 from fleetwarden.app.auth.identity import local_admin
@@ -133,6 +134,8 @@ class SimulatedWorld(ExitStack):
             yield patch.object(substrates, "providers", lambda _: {PROCESS: self.managed})
         else:
             yield from self._transport.patches()
+            for caching in (inventory, last_list):  # what they keep must expire with the story's time
+                yield patch.object(caching, "monotonic", self.clock.monotonic)
         if any(shape.selected for shape in self.story.shapes):
             yield from self._transport.discovery_patches()
 
@@ -307,7 +310,7 @@ class SimulatedWorld(ExitStack):
     def tagged(self, shape):
         if self.story.platform != COMPOSE:
             return None
-        image = self.managed.tags[reference_of(shape, Build())]
+        image = self.managed.tags.get(reference_of(shape, Build()))  # a prune removes the tag of a job
         return None if shape.job and image not in self.managed.images else self.registry.images[image][1]
 
     def runs(self, service, *, twin=False):
