@@ -17,9 +17,9 @@ fi
 if [ ! -d "$ROOT$PREFIX" ]; then
   micromamba create --quiet --yes --prefix "$ROOT$PREFIX" --relocate-prefix "$PREFIX" \
     --override-channels --channel conda-forge "python=${PREFIX#/opt/python}"
-  ln -sf "$PREFIX"/bin/{python,python3} "$ROOT/usr/local/bin/"
   chroot "$ROOT" "$PREFIX/bin/python" -m compileall -qq "$PREFIX/lib/${PREFIX#/opt/}" || true  # not every file compiles
 fi
+ln -sf "$PREFIX"/bin/{python,python3,"${PREFIX#/opt/}"} "$ROOT/usr/local/bin/"
 if ! cmp -s "$LOCK" "$ROOT/wheels/lock"; then
   "$PYTHON" -m pip download --quiet --only-binary :all: --dest "$ROOT/wheels" -r "$LOCK"
   cp "$LOCK" "$ROOT/wheels/lock"

@@ -166,13 +166,13 @@ def test_dependencies_are_observed_and_mistyped_labels_are_named(bare, rig):
         "pooler": service(depends_on=["db"]),
         "web": service(["fleetwarden.follow=digest"], depends_on=["pooler"]),
         "typo": service(["fleetwarden.heall=true"]),
-        "yes": service(["autoheal=yes"]),
+        "value": service(["autoheal=ture"]),
         "other": service(),
     }
     rig.docker("compose", "-p", "a", "-f", "-", "up", "--detach", stdin=json.dumps({"services": services}))
     text = " ".join(bare.up("--from", "docker", until="Without a health check", FLEET_AUTO="heal").text.split())
     assert names(bare) == {f"a-{name}" for name in services.keys() - {"other"}}
-    for part in ("did you mean", "a-yes: label autoheal is not", "Heals unasked: none", "Without a health check"):
+    for part in ("did you mean", "a-value: label autoheal is not", "Heals unasked: none", "Without a health check"):
         assert part in text
 
 

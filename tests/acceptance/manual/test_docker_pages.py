@@ -9,6 +9,7 @@ import pytest
 import yaml
 from playwright.sync_api import expect
 
+from fleetwarden.adapters.substrates.docker.revisions import kept_images
 from tests.acceptance.cli.browser import chromium_page, sign_in
 from tests.acceptance.cli.world import Ran, eventually
 from tests.acceptance.containers.base_images import load_base_images
@@ -95,6 +96,8 @@ def test_protect_data_in_updates(home):
 
 @pytest.mark.deep
 def test_get_one_file_out_of_a_copy_and_uninstall(home):
+    for tag in home.rig.docker("images", "--format={{.Repository}}:{{.Tag}}", kept_images.REPOSITORY).split():
+        home.rig.docker("rmi", tag)  # earlier tests have left it, and the page counts what is removed
     home.run(notes=FOLLOWS)
     home.rig.docker("exec", "home-notes-1", "sh", "-c", "seq 400000 >/data/notes")
     home.manage()

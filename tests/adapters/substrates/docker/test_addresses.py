@@ -158,7 +158,7 @@ def test_a_replacement_does_not_take_the_address_of_a_stopping_neighbour(bench, 
         if stops := path == f"/containers/{web_id}/stop":
             sent.set()
             assert due.wait(120)
-        elif path.endswith("/start") and "placeholder" not in path:
+        elif path.endswith("/start") and rig.inspect(".Name", path.split("/")[2]) == ["/shop-proxy-1"]:
             due.set()
             assert stopped.wait(120)
         response = write(method, path, *rest)
