@@ -64,6 +64,7 @@ def test_every_duration_can_be_formatted(seconds: float) -> None:
         ("3 times in the last 3600 s, then 45 s", "3 times in the last 1 h, then 45 s"),
         ("ram 512,000,000 bytes, 1.5e+09 bytes, 300 bytes", "ram 512 MB, 1,500 MB, 300 bytes"),
         ("waits for approval A-1 (policy.yml:5); see X-3 (D-2)", "waits for approval; see the action"),
+        ("version 2 failed watch V-3, and 1 passed watch V-1", "version 2 failed its watch, and 1 passed its watch"),
         ("run `fleetwarden <b>`", "run fleetwarden <b>"),
     ],
 )

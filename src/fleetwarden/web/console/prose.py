@@ -31,6 +31,7 @@ _MARKED = re.compile(
 _RULE_LINE = r"(?:[\w./-]{0,200}policy[\w.-]{0,60}\.ya?ml:\d+|shipped default)"
 _DETAIL = re.compile(rf" \((?:{_ID}(?:, {_ID})*|{_RULE_LINE}|fleetwarden [a-z][^()]*)\)")
 _BY_RULE = re.compile(rf"\bby {_RULE_LINE}")
+_WATCH_VERB = re.compile(rf"\b(failed|passed) (?=watch {_ID})")  # without its id, the noun needs a determiner
 _KIND = re.compile(r"\b(restart|scale|start|stop|deploy|rollback)_service\b(?!\S*\.\.\.)")
 
 
@@ -55,6 +56,7 @@ def plain(text: object, root: str | None = "", names: Names | None = None) -> Ma
     A record that the text speaks of links to its page below `root`, unless that is None.
     """
     shown = _BY_RULE.sub("by policy", _DETAIL.sub("", short(str(text), names or {})))
+    shown = _WATCH_VERB.sub(r"\1 its ", shown)
     return _marked_up(_KIND.sub(r"\1", shown), partial(_marked, root=root, with_ids=False))
 
 
