@@ -48,6 +48,7 @@ NOT_GENERATED = {
 WITHOUT_INPUT = {
     ("get", path)
     for path in (
+        "/concerns",
         "/doctor",
         "/epochs",
         "/freeze",
@@ -74,6 +75,20 @@ CASES = [
 EXAMPLES = settings().max_examples // 5  # each is a whole request
 
 
+def storable(value):
+    """Without control characters and huge numbers, which no body may have. An inlined schema cannot say so at depth."""
+    match value:
+        case dict():
+            return {storable(name): storable(each) for name, each in value.items()}
+        case list():
+            return [storable(each) for each in value]
+        case str():
+            return "".join(filter(str.isprintable, value))
+        case int() if abs(value) >= 2**63:
+            return 0
+    return value
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("method", "path", "mode"), CASES)
 def test_generated_requests_are_answered_as_documented(
@@ -87,6 +102,8 @@ def test_generated_requests_are_answered_as_documented(
     def run(case: Any) -> None:
         if mode is GenerationMode.POSITIVE and str((case.query or {}).get("cursor")).isdigit():
             del case.query["cursor"]  # only a number that the list has issued is valid, which the document cannot say
+        if mode is GenerationMode.POSITIVE and path == "/actions" and method == "post":
+            case.body["params"] = storable(case.body.get("params", {}))
         case.call_and_validate(headers=headers, excluded_checks=excluded)
 
     run()

@@ -38,7 +38,7 @@ PARAMS: dict[str, JsonValue] = {  # policy validates these per kind and records 
 
 
 Target = Annotated[str, Field(json_schema_extra={"pattern": f"^{PLAIN_TARGET.pattern}$"})]
-Params = Annotated[dict[str, Any], Field(default_factory=dict, json_schema_extra=PARAMS)]
+BuiltInParams = Annotated[dict[str, Any], Field(default_factory=dict, json_schema_extra=PARAMS)]
 
 
 class PlannedAction(ClosedBody):
@@ -46,11 +46,13 @@ class PlannedAction(ClosedBody):
 
     kind: Annotated[str, Field(max_length=64, json_schema_extra={"enum": [*sorted(map(str, ACTUATED_KINDS))]})]
     target: Target
-    params: Params
+    params: BuiltInParams
 
 
 class Proposal(ClosedBody):
     """An action request: a built-in `kind` on a service, or a custom kind on an external target.
+
+    A built-in kind has its own `params`. Those of a custom kind may be any JSON without control characters.
 
     `idempotency_key` deduplicates retries. `break_glass` (role admin) passes freezes, maintenance windows and
     rate limits above 0.
@@ -58,7 +60,7 @@ class Proposal(ClosedBody):
 
     kind: Annotated[str, Field(max_length=64, json_schema_extra={"pattern": f"^{OWN_KIND.pattern}$"})]
     target: Target
-    params: Params
+    params: dict[str, Any] = Field(default_factory=dict)
     reason: RequiredReason
     idempotency_key: Annotated[
         str | None, Field(min_length=1, max_length=KEY_MAX, json_schema_extra={"pattern": TEXT_PATTERN})

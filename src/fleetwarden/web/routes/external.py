@@ -43,6 +43,9 @@ LATER: dict[str, Any] = {  # unknown fields from newer senders: any value withou
         {"type": "object", "propertyNames": NAMES, "additionalProperties": _PLAIN},
     ]
 }
+CODE_OF_FAILURES: dict[str, Any] = {
+    "anyOf": [{"properties": {"ok": {"const": False}}}, {"properties": {"code": {"type": "null"}}}]
+}
 METADATA: dict[str, Any] = {
     "propertyNames": NAMES,
     "maxProperties": 32,
@@ -89,6 +92,8 @@ class Claim(ClosedBody):
 
 class Result(ClosedBody):
     """The action's result. `code` is a machine-readable code, for failures only."""
+
+    model_config = ConfigDict(json_schema_extra=CODE_OF_FAILURES)
 
     ok: bool
     detail: Annotated[str, Field(max_length=DETAIL_MAX, json_schema_extra={"pattern": TEXT_PATTERN})] = ""
