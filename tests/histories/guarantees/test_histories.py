@@ -39,7 +39,7 @@ STORED_IN_CI = {
     "afterthoughts": range(5),
     "folders": (3, 16, 20, 61, 74),
     "job-images": (0, 2, 25),
-    "recreations": (3,),
+    "recreations": (3, 11),
     "relapses": (0, 1, 5),
     "sequels": range(7),
 }

@@ -190,11 +190,14 @@ def with_urgency(update: Update, before: Update | None) -> Update:
 
 
 def with_known_images(update: Update, before: Update | None) -> Update:
-    """Add the labels of its running and its new image. A tag that has had two keeps neither."""
+    """Add the labels of its running and its new image. A tag that has had two keeps neither.
+
+    The label of a known image does not count, because Compose may recreate an updated service under its earlier tag.
+    """
     labels = dict({} if before is None else before.labels)
     running_label = "" if update.between_images else update.running_label
     for version, label in ((update.running, running_label), (update.available, update.available_label)):
-        if version and label and labels.setdefault(version, label) != label:
+        if version and label and labels.setdefault(version, label) != label and label not in labels.values():
             labels[version] = ""
     recent = {*list(labels)[-LABELS_MAX:], update.running}
     labels = {version: label for version, label in labels.items() if version in recent}
