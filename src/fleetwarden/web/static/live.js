@@ -50,7 +50,6 @@ const livePage = (() => {
   function show(fresh, { keepTyped = false } = {}) {
     edition++;
     steadyPage.replace(live, fresh.live, keepTyped);
-    // The address changes last. Otherwise Chromium 156 crashes if a card that was just tapped shrinks and moves.
     history.replaceState(null, "", fresh.address);
     updated();
     if (!events) connect();
