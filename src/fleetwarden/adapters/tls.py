@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 
-__all__ = ["accept_older_ca"]
+__all__ = ["accept_older_ca", "for_threads"]
 
 
 def accept_older_ca(context: ssl.SSLContext) -> ssl.SSLContext:
@@ -13,4 +13,15 @@ def accept_older_ca(context: ssl.SSLContext) -> ssl.SSLContext:
     Python refuses those by default. The chain and the host name are still verified.
     """
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
+def for_threads(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Prepare the context for an HTTP/1.1 client that several threads use.
+
+    The client sets the protocol list again for each connection. OpenSSL then frees the list that another thread may be
+    copying into its own handshake, which the server rejects. So the list is set once, and later calls do nothing.
+    """
+    context.set_alpn_protocols(["http/1.1"])
+    vars(context)["set_alpn_protocols"] = lambda _protocols: None
     return context

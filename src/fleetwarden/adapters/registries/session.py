@@ -18,7 +18,7 @@ import msgspec
 
 from fleetwarden.adapters.registries.logins import Login, Logins
 from fleetwarden.adapters.retry_after import retry_after_s
-from fleetwarden.adapters.tls import accept_older_ca
+from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.images import HUB
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.updates import RegistryError
@@ -61,7 +61,8 @@ class RegistrySession:
         self._tokens: dict[str, tuple[float, str]] = {}  # by repository: when it expires, and the header
         self._quota: tuple[int, int] | None = None  # pulls left and in all, by the last response for a manifest
         try:
-            verify = False if self._insecure and not certificates.is_dir() else _tls(certificates)
+            verifies = not self._insecure or certificates.is_dir()
+            verify = for_threads(_tls(certificates) if verifies else httpx2.create_ssl_context(verify=False))
             self._client = httpx2.Client(verify=verify, trust_env=not local, headers={"User-Agent": "fleetwarden"})
         except (OSError, ValueError) as error:
             raise RegistryError(f"cannot use the certificates or the proxy for {registry}: {error}") from error

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import httpx2
 
-from fleetwarden.adapters.tls import accept_older_ca
+from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.sources import SourceSpec
@@ -54,4 +54,4 @@ class Credentials:
         context = httpx2.create_ssl_context() if ca is None else accept_older_ca(ssl.create_default_context(cafile=ca))
         if cert is not None:
             context.load_cert_chain(cert, self.path(self._spec.key_file))
-        return context
+        return for_threads(context)

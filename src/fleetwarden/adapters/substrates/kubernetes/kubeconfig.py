@@ -23,7 +23,7 @@ import httpx2
 import msgspec
 import yaml
 
-from fleetwarden.adapters.tls import accept_older_ca
+from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
 
 __all__ = ["IN_CLUSTER", "Context", "Kubeconfig", "require_client"]
@@ -75,7 +75,7 @@ class Context:
                 accept_older_ca(verify)
             return httpx2.Client(
                 base_url=self.cluster["server"],
-                verify=verify,
+                verify=for_threads(verify),
                 auth=user_auth(user),
                 proxy=self.cluster.get("proxy-url"),
                 trust_env=not _bypasses_proxy(httpx2.URL(self.cluster["server"]).host, environment),
