@@ -1,7 +1,5 @@
 """Shared by the controller benchmarks: a healthy fleet on SQLite and an in-process substrate, and their table."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -6,8 +6,6 @@ values and cache of prepared statements.  The clock moves on, so that a budget's
 however many actions are timed.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from functools import partial

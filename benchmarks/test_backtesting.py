@@ -3,8 +3,6 @@
 The baseline reads the same text with the csv module and applies the bare scaling formula to each row.
 """
 
-from __future__ import annotations
-
 import csv
 import math
 from random import Random

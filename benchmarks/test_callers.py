@@ -1,7 +1,5 @@
 """An action's latency beside a CPU-bound thread, with Python's default thread switch interval and with the plane's."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from statistics import median

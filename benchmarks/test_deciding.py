@@ -3,8 +3,6 @@
 The peers answer yes or no and evaluate no budgets, windows or sources.  Parsing the policy is not timed for any engine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from statistics import median
@@ -15,7 +13,8 @@ import pytest
 
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.parsing.nodes import located
-from fleetwarden.domain.policy.engine import Situation, Verdict, decide, read_policy
+from fleetwarden.domain.policy.engine import Situation, Verdict, decide
+from fleetwarden.domain.policy.parser import read_policy
 
 GENERAL_MAX = 50  # general globs, however many rules
 KIND = "restart_service"

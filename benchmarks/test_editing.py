@@ -5,7 +5,7 @@ import statistics
 from contextlib import closing
 from itertools import pairwise
 
-from fleetwarden.store.factory import sqlite_path
+from fleetwarden.store.urls import sqlite_path
 from tests.app.site import Site
 
 SERVICES, EDITS = 2_000, 20

@@ -3,8 +3,6 @@
 The baseline is the bare scaling formula in numpy, without tolerance, stabilization, history or reasons.
 """
 
-from __future__ import annotations
-
 from itertools import cycle
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The cost of matching one alert to its workload, in fleets of 100 and 10,000 services that have no `match`."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -3,8 +3,6 @@
 The observer only builds a record for each service and its instance, as every real one must.  That is the baseline.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The plane serves in this process, the senders are one other process with as litt
 given the same events ready made and by one caller, is measured beside it.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import socket

@@ -6,8 +6,6 @@ journal and with a write-ahead log like ours. Our requests arrive singly from ei
 in a controller's pass. Every action has its own target, and all of them count in one budget window.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sqlite3

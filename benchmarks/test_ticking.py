@@ -5,8 +5,6 @@ only the tick's processor time is counted.  The baseline is the same query, aske
 The busy tick has the default budget of five actions: all the others have to wait.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Probing a deploy watch on every service once.  The baseline observes the same services without watches."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ SQLite, waiting for the disk, with budgets that are counted and never bind.  The
 hundred services in the same run: what one service costs should not depend on how many others there are.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from sys import getswitchinterval, setswitchinterval
 from time import perf_counter, process_time, sleep

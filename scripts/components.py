@@ -4,8 +4,6 @@
 component is still missing, and fail in CI. To add a component, add a row to COMPONENTS.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The deep tier in named parts. Without a name it runs them all; `--summary` only shows their last results."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Build the wheel, the image and the Helm chart into one folder, under the version of the package (`make dist`)."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Build the manual as a web site with navigation and search (`make site`). A broken link or an unlisted page fails."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 Only the part of each page below the marker is generated.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Write the JSON Schemas for editors: python -m scripts.schemas. `fleetwarden validate` checks more than they can."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Both are real servers on loopback ports with their own folders, and are stopped after the test.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 import urllib.error

@@ -1,7 +1,5 @@
 """Shared by all suites: test tiers, the depth of generated tests, and real components that may be missing."""
 
-from __future__ import annotations
-
 import gc
 import os
 from collections.abc import Iterator

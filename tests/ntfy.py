@@ -1,7 +1,5 @@
 """A real ntfy server on loopback. Import the `ntfy` fixture and mark the test `needs("ntfy")`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ of its own, copied from a template whose schema is in place.  `tests/conftest.py
 suites; a test that uses it is marked `@pytest.mark.needs("postgresql")`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import itertools

@@ -3,8 +3,6 @@
 The real server, on a loopback port, with a data folder of its own and a scrape every second; gone when its test ends.
 """
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """Durable and atomic writes, for the store and the adapters, which may not import each other."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile
@@ -9,8 +7,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
-
-__all__ = ["atomic_write", "fsync_path"]
 
 
 def fsync_path(path: Path) -> None:

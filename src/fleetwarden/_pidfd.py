@@ -4,13 +4,9 @@ A pidfd pins a process, so that a signal cannot reach another process that has r
 Python, such as conda-forge's, are compiled against kernel headers without these calls, and make them through libc.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal
-
-__all__ = ["pidfd_open", "pidfd_send_signal"]
 
 _SYS_PIDFD_SEND_SIGNAL = 424  # numbers from 424 on are shared by x86, ARM, RISC-V, PowerPC and s390
 _SYS_PIDFD_OPEN = 434

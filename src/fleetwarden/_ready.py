@@ -3,15 +3,11 @@
 It runs often, so it loads no settings: the plane leaves its address in the folder.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import sys
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
-
-__all__ = ["ADDRESS_FILE", "main"]
 
 ADDRESS_FILE = "address"
 TIMEOUT_S = 8

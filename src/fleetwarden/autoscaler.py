@@ -3,8 +3,6 @@
 `recommend` runs the same evaluation as a live plane, without a store or a clock.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from numbers import Integral, Real

@@ -3,8 +3,6 @@
 Parsing uses no store, clock or fleet, so events are not yet matched to services.
 """
 
-from __future__ import annotations
-
 from fleetwarden.adapters.ingress.parser import UnreadableEvents, read_events
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity, StoredEvent
 

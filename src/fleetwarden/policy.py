@@ -5,8 +5,6 @@ decision on typed records. Both wrap `fleetwarden.domain.policy.engine`, which t
 results in a denial.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -25,17 +23,11 @@ from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.policy.budgets import BudgetLedger
-from fleetwarden.domain.policy.engine import (
-    SHIPPED,
-    Policy,
-    Rule,
-    Ruling,
-    Situation,
-    decide,
-    read_policy,
-    refuse,
-)
+from fleetwarden.domain.policy.document import SHIPPED, Policy
+from fleetwarden.domain.policy.engine import Ruling, Situation, decide, refuse
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
+from fleetwarden.domain.policy.parser import read_policy
+from fleetwarden.domain.policy.rules import Rule
 
 __all__ = [
     "SHIPPED",

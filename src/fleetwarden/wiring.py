@@ -8,8 +8,6 @@
 A plane uses whatever was set before it was built.  A running plane is not affected.
 """
 
-from __future__ import annotations
-
 from fleetwarden.app.plugins.injection import (
     reset,
     set_default_notifier,

@@ -1,7 +1,5 @@
 """Every call that reaches out has an end, whatever is behind the port."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

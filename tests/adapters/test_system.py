@@ -1,7 +1,5 @@
 """The machine's own clock and ids keep the promises of their ports."""
 
-from __future__ import annotations
-
 import threading
 import time
 

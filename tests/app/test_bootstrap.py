@@ -1,7 +1,5 @@
 """The composition root with injected components and manually run passes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Logs are JSON lines in an owner-only file, with secrets redacted."""
 
-from __future__ import annotations
-
 import json
 import logging
 import stat

@@ -18,7 +18,7 @@ from fleetwarden.domain.images import RunningImage, digest_in
 from fleetwarden.domain.parsing.nodes import Findings, located
 from fleetwarden.domain.specs import follow
 from fleetwarden.ports.stores import Page
-from fleetwarden.ports.substrates import ImageChange
+from fleetwarden.ports.updates import ImageChange
 from fleetwarden.testing import FakeSubstrate
 from tests.app.site import PASSES, Site
 from tests.registries import SOURCE, FakeRegistry

@@ -1,7 +1,5 @@
 """Layering: import-linter's contracts, and a stricter import allowlist for the domain."""
 
-from __future__ import annotations
-
 import ast
 import shutil
 import subprocess

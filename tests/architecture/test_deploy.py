@@ -1,7 +1,5 @@
 """The systemd unit, the Containerfile and the Compose file are valid and consistent."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The docs cover every setting, command, route and metric, and refer only to things that exist."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import importlib

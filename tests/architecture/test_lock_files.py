@@ -1,7 +1,5 @@
 """The locks: complete, hashed, and free of addresses."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

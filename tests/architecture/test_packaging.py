@@ -1,7 +1,5 @@
 """The artifacts of `make dist`, and the hosted workflows that call it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The CLI, settings and HTTP references match the code."""
 
-from __future__ import annotations
-
 import runpy
 
 from tests.architecture.test_style import ROOT

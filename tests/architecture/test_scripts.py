@@ -1,7 +1,5 @@
 """The scripts behind `make` rebuild the environment exactly when its inputs change."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Style checks: function size, module names and docstrings, injected clocks, and no machine-specific paths."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Answers of a plane as HTTP gives them, with what a test cares about changed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 Item = dict[str, Any]

@@ -1,7 +1,5 @@
 """A screen that keeps what was written, a shell without surroundings, and a fixed zone for local times."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """The HTTP side, against real sockets: answers, refusals as errors, and what is said when nobody answers."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Spans are read strictly and told in the words that people use."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

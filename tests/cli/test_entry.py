@@ -1,7 +1,5 @@
 """Exit codes, plain messages, and what a command does not load."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A command in a hint is typed as this program was called, for the same folder or plane."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Bodies that `events send` makes are what their senders would send."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What reaches a terminal: aligned, folded not cut, and never driven by what a service printed."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

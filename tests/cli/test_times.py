@@ -1,7 +1,5 @@
 """Times on screen are local and relative to the moment of the answer; what is no time stays as it came."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.cli.durations import since_of

@@ -1,7 +1,5 @@
 """The action protocol stepped by hand on both databases: real gate, executor and store, and a fake substrate."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest
@@ -28,7 +26,7 @@ from fleetwarden.controllers.watches.watcher import CADENCE as WATCHES
 from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, LeaseFence, OutboxRecord
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.policy.engine import Policy
+from fleetwarden.domain.policy.document import Policy
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.stores import Page, Store
 from fleetwarden.testing import (

@@ -1,7 +1,5 @@
 """The bench with an autoscaler: one native service `web`, signals that a test sets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fleetwarden.controllers.autoscaler.controller import CADENCE, Autoscaler
@@ -10,7 +8,7 @@ from fleetwarden.controllers.autoscaler.report import AutoscaleEvaluation
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.parsing.nodes import located
-from fleetwarden.domain.policy.engine import Policy
+from fleetwarden.domain.policy.document import Policy
 from fleetwarden.domain.signals.model import Aggregation, Definition
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.intents import IntentRow

@@ -1,7 +1,5 @@
 """A governed action from the evidence to its end, and everything that must stop it on the way."""
 
-from __future__ import annotations
-
 from math import inf
 
 import msgspec

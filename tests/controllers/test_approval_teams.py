@@ -1,7 +1,5 @@
 """Approvers, on both databases: owning teams, quorums, one vote per person, and notifications."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 
@@ -13,7 +11,7 @@ from fleetwarden.domain.actions import Needed, Tier
 from fleetwarden.domain.errors import Conflict, FleetError, Refused
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.policy.approvers import Approvers
-from fleetwarden.domain.policy.engine import Rule
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.testing import a_fleet, a_policy, a_request, a_service
 from tests.controllers.conftest import Bench
 from tests.store.conftest import Database, sqlite

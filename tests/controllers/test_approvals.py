@@ -1,7 +1,5 @@
 """Approvals: each covers one exact request, and everything is rechecked before it is executed."""
 
-from __future__ import annotations
-
 import threading
 
 import msgspec

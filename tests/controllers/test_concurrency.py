@@ -1,7 +1,5 @@
 """Invariants under concurrent passes, and calls that may hang without harm."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Callable

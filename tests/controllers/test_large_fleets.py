@@ -1,7 +1,5 @@
 """The rows that one action reads do not grow with the fleet, and skipping the others changes no decision."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.controllers.execution.executor import CADENCE as EXECUTOR

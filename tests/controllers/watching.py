@@ -1,7 +1,5 @@
 """A bench with watches, and a versioned service that a test starts, deploys and breaks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

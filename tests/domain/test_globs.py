@@ -1,7 +1,5 @@
 """Patterns match as fnmatch does, and know what of them is literal."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 import pytest

@@ -1,7 +1,5 @@
 """Supervisory health: what makes the whole healthy, partial, degraded or unavailable."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given

@@ -1,7 +1,5 @@
 """Every lifecycle has one table, and a move outside it raises."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

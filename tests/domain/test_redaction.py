@@ -1,7 +1,5 @@
 """Secrets in what programs write."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

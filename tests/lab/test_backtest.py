@@ -1,7 +1,5 @@
 """Backtests: tick by tick what the autoscaler's own parts do, and sums that a person can do by hand."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from random import Random
@@ -13,8 +11,9 @@ from hypothesis import strategies as st
 
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.autoscaling.parser import read_block
-from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.columns import Seen, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.rates import with_rates
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.parsing.nodes import located

@@ -1,7 +1,5 @@
 """Which blocks a backtest plays: the declared one, changes laid over it, and whole ones from files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

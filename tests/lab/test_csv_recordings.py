@@ -1,7 +1,5 @@
 """CSV files of samples: what is written comes back, and every line that is wrong is named with its number."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A range of a Prometheus, from a server that a test writes: parts, ages, gaps, and what is no answer."""
 
-from __future__ import annotations
-
 import json
 import math
 import threading

@@ -1,7 +1,5 @@
 """What a tick of a replay has in hand: a gap is no sample, an old or used one neither."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The page of a backtest: whole, to be read without a network, and nobody's text is markup in it."""
 
-from __future__ import annotations
-
 import re
 from html.parser import HTMLParser
 from random import Random

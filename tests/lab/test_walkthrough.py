@@ -1,7 +1,5 @@
 """The walk-through: all as expected, the same each time, with no clock, network or sleep; and it can fail."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

@@ -1,7 +1,5 @@
 """Builds a small ledger with rows of every kind."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -3,8 +3,6 @@
 The attacker may recompute digests, roots, seals and the item count, but does not have the checkpoint key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ The prefix that a copy shares with the original is verified once, and verificati
 compare the result with full verification on a sample.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Checkpoints are signed hourly after new seals, with an owner-only key, and survive partial writes."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import stat

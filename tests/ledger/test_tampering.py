@@ -1,7 +1,5 @@
 """The verifier detects any change to sealed rows, and lists the unsealed ones."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """`FakeSignals` copies its input, is thread-safe, and never reports a missing value as 0."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

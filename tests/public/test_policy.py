@@ -1,7 +1,5 @@
 """`fleetwarden.policy`: pure evaluation on plain values, where invalid input is denied."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any

@@ -1,7 +1,5 @@
 """The public names that the manual lists exist and behave as documented."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from importlib import import_module

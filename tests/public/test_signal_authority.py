@@ -1,7 +1,5 @@
 """`fleetwarden.signal_authority`: read a custom source, summarise it and scale on it."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -1,7 +1,5 @@
 """The public test kit satisfies the contracts of the ports that it fakes."""
 
-from __future__ import annotations
-
 from threading import Event
 
 import pytest

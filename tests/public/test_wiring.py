@@ -1,7 +1,5 @@
 """`fleetwarden.wiring`: components that a deployment injects before the plane is built."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Fixtures that run every test using `database` or `store` on both SQLite and PostgreSQL."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from pathlib import Path

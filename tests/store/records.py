@@ -1,7 +1,5 @@
 """Requests, drafts and whole actions with sensible defaults, so that a test names only what it is about."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

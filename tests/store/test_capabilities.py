@@ -1,14 +1,12 @@
 """A store that lacks a required capability is refused at startup."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
 
 from fleetwarden.domain.errors import Misconfigured, OutboxConflict, StoreUnavailable
 from fleetwarden.ports.stores import Page
-from fleetwarden.store.factory import require_capabilities
+from fleetwarden.store.capabilities import require_capabilities
 
 
 class Wrapped:

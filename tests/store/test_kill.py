@@ -1,7 +1,5 @@
 """Every transaction that was acknowledged before a SIGKILL is durable."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

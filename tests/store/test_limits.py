@@ -1,7 +1,5 @@
 """Oversized values are never truncated: they are refused by name, and roll back their transaction."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The queries of rules and passes use an index, whatever the ledger grows to."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Concurrent transactions: in any order, exactly one wins."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from typing import Any

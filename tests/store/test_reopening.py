@@ -1,7 +1,5 @@
 """Reopening a dead plane's SQLite file voids its leases at once, and never reuses its tokens."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.errors import Fenced

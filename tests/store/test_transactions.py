@@ -1,7 +1,5 @@
 """Transaction guarantees, on both databases."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from typing import Any

@@ -3,8 +3,6 @@
 python -m tests.store.writer_process URL
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -4,8 +4,6 @@ Responses are limited in time and size. Redirects are not followed, so the token
 retried; a lost response is an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote
@@ -15,8 +13,6 @@ import msgspec
 
 from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.identifiers import JsonValue
-
-__all__ = ["ActionsOverHttp"]
 
 ANSWER_BYTES_MAX: Final = 1024 * 1024
 PREFIX: Final = "/api/fleet"

@@ -5,8 +5,6 @@ abandoned action has an unknown outcome, since it may still take effect, and blo
 An abandoned observation is retried later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from threading import Event, Lock, Thread
 
@@ -22,15 +20,6 @@ from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.notices import Channel, Message
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock, Notice, Notifier
-
-__all__ = [
-    "DeadlineActuator",
-    "DeadlineChannel",
-    "DeadlineEvidence",
-    "DeadlineNotifier",
-    "DeadlineObserver",
-    "SharedCall",
-]
 
 log = structlog.get_logger(__name__)
 

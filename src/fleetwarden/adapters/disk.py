@@ -1,13 +1,9 @@
 """Free space of a file system, with the thresholds for the plane's warning and its reserve."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path
 from typing import NamedTuple
-
-__all__ = ["RESERVE_BYTES", "WARNING_BYTES", "DiskSpace", "disk_space"]
 
 RESERVE_BYTES, WARNING_BYTES = 64 << 20, 512 << 20
 

@@ -1,13 +1,9 @@
 """The Docker client's configuration: where it is, and the registry logins that it has."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
-
-__all__ = ["StoredLogin", "config_file", "read_login"]
 
 
 class StoredLogin(NamedTuple):

@@ -1,7 +1,5 @@
 """The requests of `watch.http`."""
 
-from __future__ import annotations
-
 import errno
 import os
 from base64 import b64encode
@@ -11,8 +9,6 @@ from urllib.parse import unquote, urlsplit
 
 from fleetwarden.adapters.substrates.health.probes import http_probe
 from fleetwarden.domain.watches.surroundings import Response
-
-__all__ = ["request_all"]
 
 TIMEOUT_S = 5.0
 THREADS_MAX = 64

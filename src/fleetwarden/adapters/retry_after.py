@@ -1,14 +1,10 @@
 """Read the `Retry-After` header of an HTTP response."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Mapping
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
-
-__all__ = ["retry_after_s"]
 
 
 def retry_after_s(headers: Mapping[str, str], at_most_s: float) -> float:

@@ -4,8 +4,6 @@ Only adapters read the time or draw random numbers. Use `monotonic` for duration
 and for the store, which supplies the time that rules use.
 """
 
-from __future__ import annotations
-
 import ctypes
 import secrets
 import sys
@@ -16,8 +14,6 @@ from threading import TIMEOUT_MAX, Event
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.system import Boot
-
-__all__ = ["SystemClock", "SystemIds", "trim_heap"]
 
 _FRACTION_BITS = 53  # as many as a float holds exactly
 _MALLOC_TRIM = getattr(ctypes.CDLL(None), "malloc_trim", None) if sys.platform == "linux" else None

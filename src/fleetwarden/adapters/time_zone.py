@@ -1,15 +1,11 @@
 """Find the time zone of the plane's host."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, tzinfo
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from fleetwarden.domain.parsing.spellings import unquoted
-
-__all__ = ["local_zone"]
 
 _SYSTEM_ZONE = Path("/etc/localtime")
 

@@ -1,10 +1,6 @@
 """TLS settings shared by the clients."""
 
-from __future__ import annotations
-
 import ssl
-
-__all__ = ["accept_older_ca", "for_threads"]
 
 
 def accept_older_ca(context: ssl.SSLContext) -> ssl.SSLContext:

@@ -4,8 +4,6 @@ This is the only module that wires concrete stores, adapters and controllers tog
 Deployments and tests can inject every part.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -65,7 +63,7 @@ from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.ledger.history import History
 from fleetwarden.app.listing import Lists
-from fleetwarden.app.offline import Offline, configuration_of
+from fleetwarden.app.offline import configuration_of
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
@@ -117,14 +115,13 @@ from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
-from fleetwarden.store.factory import require_capabilities
+from fleetwarden.store.capabilities import require_capabilities
 from fleetwarden.store.sqlite.engine import SqliteStore
 from fleetwarden.store.timekeeper import timekeeper_of
 
 if TYPE_CHECKING:
     from fleetwarden.app.diagnostics.metrics import Metrics
 
-__all__ = ["Offline", "Plane", "configuration_of"]
 
 log = structlog.get_logger(__name__)
 RECOVERY_GAP_S = 0.5  # below the executor's interval, so that an idle plane recovers in every pass

@@ -3,8 +3,6 @@
 Not used on SQLite, where one process owns the file.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -34,17 +32,8 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.planes import Bell, Host
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-from fleetwarden.store.factory import limit_stalls, open_wakeup_channel, sqlite_path
-
-__all__ = [
-    "FOLDER_FILE",
-    "LOOK_EVERY_S",
-    "ClusterPeers",
-    "cluster_peers_of",
-    "folder_id",
-    "require_own_name",
-    "require_shardable",
-]
+from fleetwarden.store.factory import limit_stalls, open_wakeup_channel
+from fleetwarden.store.urls import sqlite_path
 
 FOLDER_FILE = "host.id"
 LOOK_EVERY_S = 10.0  # maximum interval between host observations

@@ -1,14 +1,10 @@
 """List the open concerns. Needs only a store."""
 
-from __future__ import annotations
-
 from fleetwarden.app.responses import concerns as responses
 from fleetwarden.domain.concerns import Concern, Topic, opening
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.ports.stores import Tx
 from fleetwarden.wording.sentences import entry_of, sentence_of
-
-__all__ = ["further_concerns", "open_concerns"]
 
 _SHOWN_FROM_THEIR_RECORDS = frozenset(
     {Topic.CONFIGURATION, Topic.DRIFT, Topic.LOST_DATA, Topic.RESTORE, Topic.STALLED_ROLLOUT, Topic.UNKNOWN_OUTCOME}

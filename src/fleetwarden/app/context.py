@@ -1,7 +1,5 @@
 """The interface between a plane and its components: the context they are built from, and their lifecycle."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -22,10 +20,9 @@ from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store
-from fleetwarden.ports.substrates import ImageChange, SnapshotKeeper
+from fleetwarden.ports.substrates import SnapshotKeeper
 from fleetwarden.ports.system import Clock, IdSource, Notifier
-
-__all__ = ["Component", "ComponentContext"]
+from fleetwarden.ports.updates import ImageChange
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

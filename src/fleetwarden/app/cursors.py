@@ -4,13 +4,9 @@ A cursor is a three-digit tag of the list followed by a 13-digit position.  It s
 exactly.
 """
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["cursor_at", "position_in"]
 
 POSITIONS = 10**13
 TAGS = range(100, 900)

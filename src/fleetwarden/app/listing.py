@@ -4,8 +4,6 @@ Needs only a store, so it works while the plane is stopped. An unreadable store 
 list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -24,8 +22,6 @@ from fleetwarden.app.serializers import capture_view
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import JsonValue, parse_id
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["TOPICS", "Lists", "Tail"]
 
 LIMIT_MAX = 500
 

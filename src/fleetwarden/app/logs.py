@@ -5,8 +5,6 @@ including in other libraries' logs. Repeated warnings and errors are rate-limite
 that reports an unwritable file.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -23,8 +21,6 @@ import structlog
 
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
-
-__all__ = ["LOG_FILE", "masked", "start_logging", "stop_logging"]
 
 LOG_FILE = "plane.log"
 BYTES_MAX = 10 * 1024 * 1024

@@ -1,7 +1,5 @@
 """Direct store access for commands while no plane is running. It neither observes nor acts on services."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.adapters.system import SystemClock
@@ -20,11 +18,6 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.wall_time import follow
 from fleetwarden.ports.system import Clock
-
-__all__ = [
-    "Offline",
-    "configuration_of",
-]
 
 
 def configuration_of(settings: Settings, clock: Clock) -> ConfigurationFolder:

@@ -4,8 +4,6 @@ Times are RFC 3339 in UTC. Every item of a list has `id` and `at`. Serializers d
 could affect an operator's decision.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from fleetwarden.app.responses import core, fields
@@ -20,25 +18,6 @@ from fleetwarden.ports.evidence import StoredCapture
 from fleetwarden.ports.stores import Freeze, JournalEntry, StoredOverride, StoredReport, StoredToken, WorkItem
 from fleetwarden.wording.outputs import in_full, purpose_of, repaired_output, with_output
 from fleetwarden.wording.progress import is_paused
-
-__all__ = [
-    "Item",
-    "approval",
-    "block",
-    "capture_view",
-    "decision",
-    "execution",
-    "freeze",
-    "freeze_file",
-    "health",
-    "instance",
-    "journal",
-    "override",
-    "record",
-    "report",
-    "token",
-    "work",
-]
 
 type Item = dict[str, JsonValue]
 

@@ -1,14 +1,13 @@
 """Remove a stopped plane from its Docker engine and from a shared store."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, require_sdk
-from fleetwarden.adapters.substrates.docker.leftovers import Leftover, Leftovers
+from fleetwarden.adapters.substrates.docker.leftovers import Leftover as Leftover  # noqa: PLC0414 - for the CLI
+from fleetwarden.adapters.substrates.docker.leftovers import Leftovers
 from fleetwarden.adapters.substrates.docker.spec import LOCAL, DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState, state_file
 from fleetwarden.adapters.system import SystemClock
@@ -20,8 +19,6 @@ from fleetwarden.app.storage.operations import Storage
 from fleetwarden.controllers.cluster.retirement import retire
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.ports.stores import Store
-
-__all__ = ["Installation", "Leftover", "retire_host", "stopped_installation"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,6 @@ Commands contain no rules: they call a running plane over HTTP, or `app` if none
 Imports are deferred to keep startup and `--help` fast.
 """
 
-from __future__ import annotations
-
 from fleetwarden.cli.entry import main
 
 __all__ = ["main"]

@@ -1,7 +1,5 @@
 """The table of commands, the global options and the main help."""
 
-from __future__ import annotations
-
 from functools import cache
 from importlib import import_module
 from typing import Annotated, Any
@@ -12,8 +10,6 @@ from typer.core import TyperGroup
 import fleetwarden
 from fleetwarden.cli.context import Common, ConfigOption, TokenOption, UrlOption
 from fleetwarden.cli.options import repeated_selection
-
-__all__ = ["application"]
 
 SUMMARY_MAX = 300  # characters
 SECTIONS = {

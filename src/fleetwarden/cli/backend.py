@@ -4,8 +4,6 @@ Both return the same JSON. Direct store access is authorised by access to the da
 never used while a plane holds the store.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -16,8 +14,6 @@ from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.wall_time import from_wall, to_wall
 from fleetwarden.presentation.times import instant_of
-
-__all__ = ["Backend", "LocalBackend", "RemoteBackend", "opened"]
 
 Item = dict[str, Any]
 POLL_S = 0.25
@@ -150,7 +146,7 @@ class RemoteBackend:
 
 
 class LocalBackend:
-    """A backend that opens the store directly. `offline` is an `app.bootstrap.Offline`."""
+    """A backend that opens the store directly. `offline` is an `app.offline.Offline`."""
 
     def __init__(self, offline: Any) -> None:
         from fleetwarden.app.auth.identity import local_admin
@@ -257,7 +253,7 @@ def _named(scope: str, value: str) -> Item:
 @contextmanager
 def opened(settings: Any) -> Iterator[LocalBackend]:
     """Open a stopped plane's store for the duration of the block. Raises Misconfigured if a plane holds it."""
-    from fleetwarden.app.bootstrap import Offline
+    from fleetwarden.app.offline import Offline
 
     offline = Offline(settings)
     try:

@@ -5,8 +5,6 @@ Requests are never retried; a lost response to a write is reported as an unknown
 Authorization header.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -31,7 +29,6 @@ if TYPE_CHECKING:
     from pathlib import Path
     from ssl import SSLContext
 
-__all__ = ["PREFIX", "Answered", "PlaneClient", "Unreachable", "as_error", "quoted"]
 
 PREFIX = "/api/fleet"
 TIMEOUT_S = 30.0

@@ -5,8 +5,6 @@ the client and the store are created lazily. A data folder's admin token is sent
 folder.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import os
@@ -30,8 +28,6 @@ from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound, Retry
 if TYPE_CHECKING:
     from fleetwarden.app.settings import Settings
     from fleetwarden.app.storage.data_dir import RunningPlane
-
-__all__ = ["Call", "Common", "NoPlane", "connected", "unconnected"]
 
 
 ConfigOption = Annotated[

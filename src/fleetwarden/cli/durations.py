@@ -1,7 +1,5 @@
 """Parse durations and `--since` values.  A number without a unit is rejected: 2 could mean seconds or hours."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC
 
@@ -9,8 +7,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, wall_rfc3339
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.presentation.times import parsed
-
-__all__ = ["since_of", "span_s"]
 
 _EXPECTED = "write a number and a unit, such as 90s, 10m, 2h or 7d"
 

@@ -4,8 +4,6 @@ Exit codes: 0 success, 1 a negative result or failed action, 2 a usage or config
 with FLEETWARDEN_DEBUG=1.
 """
 
-from __future__ import annotations
-
 import atexit
 import errno
 import gc
@@ -16,8 +14,6 @@ import traceback
 
 from fleetwarden.cli.terminal import Screen, clean
 from fleetwarden.domain.errors import FleetError, Misconfigured
-
-__all__ = ["DEBUG", "INTERRUPTED", "exit_code", "explain_failure", "main"]
 
 DEBUG = "FLEETWARDEN_DEBUG"
 INTERRUPTED = 130  # shell convention for Ctrl-C

@@ -1,15 +1,11 @@
 """Builds suggested commands that work when pasted: same program, folder and plane. Tokens are never included."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import shutil
 import sys
 from pathlib import Path
-
-__all__ = ["from_here", "pasteable", "prefix", "program"]
 
 NAME = "fleetwarden"
 _MENTIONED = re.compile(

@@ -1,7 +1,5 @@
 """Short-lived OIDC tokens of CI jobs. They are renewed, because a wait for approval can outlast one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from http.client import HTTPException
@@ -9,8 +7,6 @@ from urllib.parse import urlencode
 
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.ports.system import Clock
-
-__all__ = ["ActionsToken"]
 
 RENEW_S = 60
 TIMEOUT_S = 10

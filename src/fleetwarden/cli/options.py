@@ -1,7 +1,5 @@
 """Option parsers shared by commands, and command groups that default to `list`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING, Annotated
@@ -14,7 +12,6 @@ from fleetwarden.cli.durations import span_s
 if TYPE_CHECKING:
     from typer._click import Command, Context
 
-__all__ = ["CursorOption", "Duration", "LimitOption", "SinceOption", "group", "repeated_selection"]
 
 SinceOption = Annotated[
     str | None, typer.Option("--since", metavar="TIME", help="Start time: 2h (ago) or 2027-01-31T12:00:00Z.")

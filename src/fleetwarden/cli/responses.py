@@ -1,13 +1,9 @@
 """Tells a plane's responses from those of another server, which must never pass for a success."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, NoReturn
 
 from fleetwarden.domain.errors import FleetError
-
-__all__ = ["PLANE_HEADER", "NotAPlane", "decoded"]
 
 PLANE_HEADER = "Fleetwarden-Plane"  # in every response of a plane
 

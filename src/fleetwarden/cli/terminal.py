@@ -4,8 +4,6 @@ External text passes through `clean`, so escape sequences in logs cannot control
 output is uncoloured and unwrapped; on a terminal the last column wraps instead of being truncated.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys
@@ -13,8 +11,6 @@ import textwrap
 import unicodedata
 from collections.abc import Mapping, Sequence
 from typing import TextIO
-
-__all__ = ["Screen", "clean", "width_of"]
 
 _NARROWEST = 24  # minimum width for wrapping the last column
 _CODES = {"good": "32", "warn": "33", "bad": "31", "quiet": "2"}

@@ -5,8 +5,6 @@ item, which observes the service and re-evaluates policy. If conditions have cha
 reason. Self-approval, repeat votes and votes on ended approvals are refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from enum import StrEnum
 from functools import partial
@@ -61,8 +59,6 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, Store, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.system import IdSource
-
-__all__ = ["WORK_KIND", "ApprovalService", "VoteResult"]
 
 log = structlog.get_logger(__name__)
 WORK_KIND = "approved_action"

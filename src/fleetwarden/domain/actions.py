@@ -5,8 +5,6 @@ being authorised: kind, target, immutable identity and actuator parameters. Evid
 excluded, so a newer observation does not make it a different request. Records contain no decision logic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 
@@ -17,36 +15,6 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
-
-__all__ = [
-    "ACTUATED_KINDS",
-    "APPLICATION",
-    "BY_APPROVER",
-    "FOR_S",
-    "IMPACT",
-    "KNOWN_KINDS",
-    "OBSERVING_KINDS",
-    "PROPOSALS",
-    "REMEDY",
-    "ActionApproval",
-    "ActionDecision",
-    "ActionExecution",
-    "ActionRequest",
-    "Evidence",
-    "ExecutionState",
-    "Kind",
-    "LeaseFence",
-    "Needed",
-    "OutboxRecord",
-    "Outcome",
-    "Record",
-    "Revision",
-    "Source",
-    "Tier",
-    "Verdict",
-    "Vote",
-    "stands_for_intent",
-]
 
 
 class Kind(StrEnum):

@@ -4,16 +4,12 @@ Every check that holds an action back returns a `Block`. Whatever displays or no
 `CAUSES`, and never from the text of its reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
-
-__all__ = ["CAUSES", "ON_REQUEST_ONLY", "Block", "Cause", "CauseInfo", "Disposition"]
 
 ON_REQUEST_ONLY = "on_request_only"  # the code of an actuator's refusal that does not apply to an operator
 

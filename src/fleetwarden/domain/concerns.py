@@ -4,8 +4,6 @@ A loop reports what it finds on every pass, and `transition` decides whether tha
 topic, a rule and its codes here, and words in `wording/concerns.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum, auto
 from typing import NamedTuple
@@ -18,8 +16,6 @@ from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Code, Reason
 from fleetwarden.domain.records import Record
-
-__all__ = ["RULES", "Concern", "Found", "Topic", "closing", "opening", "transition"]
 
 
 class Topic(StrEnum):

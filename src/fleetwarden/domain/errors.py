@@ -10,30 +10,9 @@ Every error that crosses a layer is one of these. Adapters wrap and chain driver
 on them. Messages state what failed, why, and how to fix it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec
-
-__all__ = [
-    "Conflict",
-    "Fenced",
-    "FleetError",
-    "IllegalMove",
-    "Misconfigured",
-    "NotCalled",
-    "NotFound",
-    "OutboxConflict",
-    "OutcomeUnknown",
-    "Problem",
-    "Refused",
-    "Retryable",
-    "StaleRevision",
-    "StoreUnavailable",
-    "TargetBusy",
-    "Throttled",
-]
 
 
 class FleetError(Exception):

@@ -1,12 +1,8 @@
 """The codes of what goes wrong with a replica or a rollout, and of what a rollout has to report."""
 
-from __future__ import annotations
-
 from enum import auto
 
 from fleetwarden.domain.reasons import Code, Reason, Untyped, untyped
-
-__all__ = ["Failing", "Halted", "Note", "as_observed"]
 
 
 class Failing(Code):

@@ -5,8 +5,6 @@ substrate's setting, observed as `total` (for processes, all slots including dea
 replicas. A missing observation is its own state, never zero or down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from functools import cached_property, lru_cache
@@ -25,38 +23,6 @@ from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import WatchBlock
-
-__all__ = [
-    "INJECTED",
-    "Capabilities",
-    "DesiredState",
-    "Drift",
-    "EnvFileSource",
-    "Fleet",
-    "FleetIndex",
-    "HealthCheck",
-    "HealthKind",
-    "Inactive",
-    "InstanceStatus",
-    "InvalidEntry",
-    "Listening",
-    "Mode",
-    "ObservedInstance",
-    "ObservedService",
-    "Presence",
-    "ProcessSpec",
-    "RestorePoint",
-    "ScalingBlock",
-    "ScalingError",
-    "Selector",
-    "Service",
-    "ServiceStatus",
-    "SubstrateSpec",
-    "Upstream",
-    "VersionSpec",
-    "Wish",
-    "probe_output",
-]
 
 
 class DesiredState(StrEnum):

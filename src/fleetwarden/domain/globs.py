@@ -5,12 +5,8 @@ characters (specificity), and for indexing its literal prefix and longest litera
 interprets patterns.
 """
 
-from __future__ import annotations
-
 import re
 from fnmatch import translate
-
-__all__ = ["Glob", "escape_name"]
 
 _SET_IN_NAME = re.compile(r"\[(?:[*?\[]|![^\]]+|(?:[0-9]-[0-9]|[a-z]-[a-z]|[A-Z]-[A-Z])+)\]")
 _PATTERN_LIKE = re.compile(

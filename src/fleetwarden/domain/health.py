@@ -4,26 +4,12 @@ Each dependency reports its status, age and error, and a pure function aggregate
 convergence. Stale evidence counts as unavailable. Diagnostics must not contain secrets or unbounded text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
 from fleetwarden.domain.identifiers import Micros, seconds
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact
-
-__all__ = [
-    "SCHEMA",
-    "DependencyEvidence",
-    "DependencyHealth",
-    "FleetHealthEvidence",
-    "HealthStatus",
-    "assess",
-    "in_scope",
-    "roll_up",
-    "trouble",
-]
 
 SCHEMA = "fleet.health.v1"
 DIAGNOSTICS_MAX = 4

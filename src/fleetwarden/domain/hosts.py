@@ -1,14 +1,10 @@
 """What the hosts of one fleet say about themselves, and whether they agree. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.sentences import listed
-
-__all__ = ["PAGE_AFTER", "Engine", "HostProfile", "difference", "is_lasting", "origin_for"]
 
 PAGE_AFTER: Micros = 600 * SECOND  # time enough to give the next host its new settings
 _SETTINGS = {

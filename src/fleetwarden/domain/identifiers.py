@@ -4,8 +4,6 @@ Timestamps are integer microseconds since the Unix epoch, so both databases, the
 User-facing ids are short: a letter and a number (`D-238`). This module never reads the clock.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping
@@ -16,26 +14,6 @@ import msgspec
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.wall_time import to_wall
-
-__all__ = [
-    "SECOND",
-    "JsonValue",
-    "Micros",
-    "canonical_json",
-    "describe_replicas",
-    "digest",
-    "host_problem",
-    "instant",
-    "moment",
-    "name_problem",
-    "parse_id",
-    "plain",
-    "rfc3339",
-    "seconds",
-    "show_id",
-    "show_replica",
-    "wall_rfc3339",
-]
 
 Micros = int  # microseconds since the epoch, UTC
 JsonValue = Any  # what JSON can hold

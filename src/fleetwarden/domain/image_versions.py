@@ -1,25 +1,11 @@
 """What an image says about itself: its version, and where its release notes are. Pure, so nothing is fetched."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 
 from fleetwarden.domain.identifiers import Micros, moment
 from fleetwarden.domain.images import image_label, parse_reference
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "OwnLabels",
-    "best_label",
-    "is_date",
-    "is_link",
-    "is_lower",
-    "is_number",
-    "notes_of_source",
-    "own_labels",
-    "without_build",
-]
 
 # By the name of an image: the prefix of its variable, where that is not the image's name.
 _PREFIXES = dict.fromkeys(("postgres", "postgresql", "pgvector", "timescaledb"), "pg")

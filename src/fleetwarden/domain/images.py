@@ -1,32 +1,10 @@
 """Container image references, as Docker and Kubernetes read them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache
 
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "DIGEST",
-    "HUB",
-    "TAG",
-    "Reference",
-    "RunningImage",
-    "abbreviated",
-    "architecture",
-    "digest_in",
-    "image_in",
-    "image_label",
-    "names_of_version",
-    "parse_reference",
-    "printable",
-    "same_repository",
-    "same_tag",
-    "unpinned",
-    "with_image_id",
-]
 
 LABEL_MAX = 200
 HUB = "docker.io"  # the registry of a name that has none

@@ -4,15 +4,11 @@ Rows are digested on write but not chained, so writers do not wait for each othe
 seals are chained. `fleetwarden.ledger_verifier` reimplements these pure functions and shares no code with them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.identifiers import Micros, canonical_json, digest
 from fleetwarden.domain.records import Record
-
-__all__ = ["FORMAT", "Leaf", "Seal", "content_digest", "merkle_root", "sealed"]
 
 FORMAT = 1
 _LEAF, _NODE = b"\x00", b"\x01"  # a node can never be taken for a leaf

@@ -5,39 +5,10 @@ The tables should match the protocol model, plus the states it omits because the
 abandoned and simulated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 
 from fleetwarden.domain.errors import IllegalMove
-
-__all__ = [
-    "APPROVAL",
-    "COURSE",
-    "DATA",
-    "DIRECTION",
-    "FAULT",
-    "INTENT",
-    "LIVE_INTENTS",
-    "OLD_COPY",
-    "OPEN_APPROVALS",
-    "OPEN_RECORDS",
-    "OUTBOX",
-    "RELEASE",
-    "WORK",
-    "ApprovalState",
-    "Course",
-    "DataState",
-    "Direction",
-    "FaultState",
-    "IntentState",
-    "Lifecycle",
-    "OldCopy",
-    "OutboxState",
-    "Phase",
-    "WorkState",
-]
 
 
 class OutboxState(StrEnum):

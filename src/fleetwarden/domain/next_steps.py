@@ -4,12 +4,8 @@ A block, an incident, an update or a stalled rollout names a `Verb`. Only this m
 the console chooses its button by the verb.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum, auto
-
-__all__ = ["Verb", "command_of"]
 
 
 class Verb(StrEnum):

@@ -4,8 +4,6 @@ A notice is written to the journal in the transaction that causes it. A conditio
 writes its own notices (`concerns.py`). `messages/plan.py` decides who hears of each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import auto
 
@@ -19,8 +17,6 @@ from fleetwarden.domain.notifications.kinds import NoticeKind, kind_of
 from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.domain.reasons import Code, Reason, Untyped
 from fleetwarden.domain.records import Record
-
-__all__ = ["Act", "Notice", "Told", "act_of", "approval_ended_notice", "approval_notice", "notice_from"]
 
 
 class Act(Code):

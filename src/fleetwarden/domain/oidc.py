@@ -1,7 +1,5 @@
 """The model of `sso.yml`, and the lookup and matching of OpenID Connect claims."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -9,24 +7,6 @@ from typing import Any
 from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "JOB_PREFIX",
-    "SIGN_IN_PREFIX",
-    "Access",
-    "Claims",
-    "InvalidToken",
-    "JobSpec",
-    "ProviderSpec",
-    "ProviderUnavailable",
-    "SignInRefused",
-    "SsoDocument",
-    "claim_at",
-    "claim_values",
-    "fold",
-    "is_loopback",
-    "url_problem",
-]
 
 type Claims = Mapping[str, Any]
 JOB_PREFIX, SIGN_IN_PREFIX = "ci:", "sso:"  # of callers' names; a stored token's name has no colon

@@ -4,15 +4,11 @@ Programs read the code and the arguments. Only the package `wording` turns a rea
 depend on one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Any
 
 from fleetwarden.domain.records import Record
-
-__all__ = ["Argument", "Code", "Reason", "Untyped", "sentences", "untyped"]
 
 
 class Reason(Record, omit_defaults=True):

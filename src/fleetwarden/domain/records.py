@@ -1,12 +1,8 @@
 """The base class of all immutable records."""
 
-from __future__ import annotations
-
 from typing import Any, dataclass_transform
 
 import msgspec
-
-__all__ = ["Record"]
 
 
 class RecordMeta(msgspec.StructMeta):

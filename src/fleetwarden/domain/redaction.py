@@ -5,28 +5,12 @@ of secret-like names and known token formats. Output that is stored or sent also
 text. Masking is irreversible. It must never fail or lengthen a line needlessly.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from fleetwarden.domain.secret_search import SecretSearch
 from fleetwarden.domain.secret_values import SECRET_WORD, argument_variables, secret_values
 from fleetwarden.domain.word_shapes import mask_by_shape
-
-__all__ = [
-    "LONG_LINE_MAX",
-    "MASK",
-    "OUTPUT_LABEL",
-    "harmless_words",
-    "redact",
-    "redact_error",
-    "redact_output",
-    "redacted_tail",
-    "unmasked_tail",
-    "withheld",
-    "without_colours",
-]
 
 MASK = "***"
 OUTPUT_LABEL = "fleetwarden.output"  # "true" shows the output of a workload whose secrets cannot be read

@@ -1,7 +1,5 @@
 """The durable state of a rollout, which is stored with its outbox record, and that of a signal check."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import IntEnum, StrEnum, auto
 
@@ -10,23 +8,6 @@ from fleetwarden.domain.lifecycles import DataState, Direction, OldCopy
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, WayOut
-
-__all__ = [
-    "SNAPSHOT_VERBS",
-    "CheckState",
-    "Failed",
-    "Halt",
-    "JobProgress",
-    "Order",
-    "Rejection",
-    "Replacement",
-    "Restore",
-    "Rollout",
-    "Stage",
-    "Step",
-    "Task",
-    "Verb",
-]
 
 
 class Verb(StrEnum):

@@ -1,14 +1,10 @@
 """Why a rollout waits. One table gives each reason its text, and says what a person can do if it does not end."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["Wait", "WaitReason", "WayOut", "wait_for"]
 
 
 class WaitReason(StrEnum):

@@ -4,15 +4,11 @@ Escaping schemes differ in how they write punctuation, but all keep ASCII letter
 skeletons are compared: those characters in lower case, without escape sequences.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re
 from collections.abc import Iterable, Iterator
 from urllib.parse import quote, quote_plus
-
-__all__ = ["SecretSearch", "exact_forms"]
 
 FRAGMENT = 8  # characters of a skeleton; fewer would be found in harmless text
 _MIXED_MIN, _PHRASE_MIN = 6, 12  # the same for a whole secret: with both letters and digits, and otherwise

@@ -3,8 +3,6 @@
 A name cannot show that a value is harmless, so every value is a secret unless it is short or looks ordinary.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import shlex
@@ -12,19 +10,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import pairwise
 from urllib.parse import unquote
-
-__all__ = [
-    "FILES_MAX",
-    "FILE_BYTES_MAX",
-    "SECRET_WORD",
-    "argument_variables",
-    "file_variables",
-    "files_named_in",
-    "is_secret_name",
-    "names_secret",
-    "secret_values",
-    "settings_variables",
-]
 
 SECRET_WORD = (
     r"(?:password|passwd|passphrase|(?<=_)pass|pwd|secret|token|credentials?"  # noqa: S105 - a pattern for names

@@ -1,14 +1,10 @@
 """Join, list and shorten the texts that people read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise
 
 from fleetwarden.domain.images import abbreviated
-
-__all__ = ["capitalised", "clipped", "listed", "prose", "sentence"]
 
 _NAMED_MAX = 5
 _OPENING = re.compile(r"(?:an?|another|by|its?|make|no|nothing|once|only|replacing|that|the|these|this|to|waiting) ")

@@ -5,8 +5,6 @@ A service belongs to shard `crc32(name) % count`. Shard 3 of 16 is owned by the 
 token is the sum of theirs. Tokens only grow, so the sum is unchanged exactly if each of them is.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import lru_cache
@@ -14,8 +12,6 @@ from typing import Final
 from zlib import crc32
 
 from fleetwarden.domain.actions import LeaseFence
-
-__all__ = ["CADENCE", "SHARDS_MAX", "covered_by", "joint_fence", "lease_name", "lease_names", "place", "shard_of"]
 
 CADENCE: Final = "service_replica"
 SHARDS_MAX: Final = 64

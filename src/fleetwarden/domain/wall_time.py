@@ -8,14 +8,10 @@ Like the time zone, the conversion belongs to the process. A plane installs its 
 until the first step, both times are equal. All times are in microseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
 import msgspec
-
-__all__ = ["ClockStep", "Conversion", "follow", "from_wall", "offset_at", "readings_of", "to_wall"]
 
 
 class ClockStep(msgspec.Struct, frozen=True, kw_only=True):

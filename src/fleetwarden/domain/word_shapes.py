@@ -5,14 +5,10 @@ only if it consists of numbers and abbreviations with ordinary punctuation. A wo
 common its pairs of letters are, so no dictionary is needed.
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Collection
 from itertools import groupby, pairwise
-
-__all__ = ["mask_by_shape"]
 
 _SECRET_MIN = 8  # characters of a chunk
 _ANCHOR_MIN = 4  # letters; random text often has a shorter word in it

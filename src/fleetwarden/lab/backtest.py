@@ -4,8 +4,6 @@ It uses the live autoscaler's formula, windows, consecutive samples, steps, rate
 apply immediately; policy, freezes and quotas are not simulated. New replicas can have a readiness delay.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -16,8 +14,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
-from fleetwarden.domain.autoscaling.tracking.columns import Reason, Words, ceil_exact
+from fleetwarden.domain.autoscaling.tracking.columns import Words, ceil_exact
 from fleetwarden.domain.autoscaling.tracking.rates import with_rates
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -25,8 +24,6 @@ from fleetwarden.domain.signals.model import Aggregation
 from fleetwarden.domain.signals.validation import Use, use_of
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.lab.recordings import Ticks
-
-__all__ = ["Action", "Backtest", "Load", "backtest", "load_of"]
 
 CHANGES_KEPT_US: Final[Micros] = 1800 * SECOND  # the longest period that `behavior` can have
 HOUR_S: Final = 3600.0

@@ -3,8 +3,6 @@
 Read-only. It uses the plane's own parser, so a block means the same here as in production.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -23,8 +21,6 @@ from fleetwarden.domain.parsing.values import close
 from fleetwarden.domain.signals.builtin import USAGE, with_shipped
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file
 from fleetwarden.domain.specs.scaling import ScalingBlock
-
-__all__ = ["DECLARED", "alternative", "declared_block", "declared_signals"]
 
 DECLARED = "declared"
 

@@ -4,8 +4,6 @@ There can be more ticks than columns, so each column shows the min-max range of 
 come from the page's CSS variables.
 """
 
-from __future__ import annotations
-
 import html
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -16,8 +14,6 @@ from numpy.typing import NDArray
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.lab.backtest import Action, Backtest, Load
-
-__all__ = ["picture"]
 
 WIDTH, LEFT, RIGHT = 960, 44, 12
 TOP, PLOT, STRIP, FOOT = 14, 200, 26, 24  # heights: margin, counts, actions, labels of time

@@ -4,8 +4,6 @@ All blocks are measured against the replicas needed under the first block's targ
 would favour the loosest one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -19,8 +17,6 @@ from fleetwarden.domain.signals.model import Aggregation
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.lab.backtest import Backtest, Load, backtest, load_of
 from fleetwarden.lab.recordings import Ticks
-
-__all__ = ["BLOCKS_MAX", "Comparison", "compare", "cost_of", "wanted_signals"]
 
 BLOCKS_MAX = 16
 

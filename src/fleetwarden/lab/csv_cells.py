@@ -1,15 +1,11 @@
 """Parses the times and numbers in CSV cells. Their notation is inferred from the whole file, and never guessed."""
 
-from __future__ import annotations
-
 import math
 import re
 from datetime import UTC, datetime, tzinfo
 from enum import StrEnum
 
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["AmbiguousDate", "BadCell", "Cells", "DateOrder", "short"]
 
 SECONDS_MAX = 1e11  # larger timestamps are milliseconds or invalid
 COUNT_MAX = 1e9

@@ -5,8 +5,6 @@ time,jobs_waiting            any heading if there is one signal and one value co
 2026-12-01T08:00:15Z,        an empty cell or null: nothing was measured
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import math
@@ -23,8 +21,6 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.lab.csv_cells import AmbiguousDate, BadCell, Cells, DateOrder, short
 from fleetwarden.lab.recordings import GAP, TICKS_MAX, Recording
-
-__all__ = ["parse_csv", "read_csv"]
 
 PROBLEMS_SHOWN = 20
 BYTES_MAX = 512 * 1024 * 1024

@@ -4,8 +4,6 @@ Time before the first and after the last sample is trimmed and reported, so a sh
 time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -23,8 +21,6 @@ from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind
 from fleetwarden.domain.signals.parser import PUSHED, SignalsDocument
 from fleetwarden.domain.signals.sources import SourceSpec, url_problem
 from fleetwarden.lab.recordings import TICKS_MAX, Recording
-
-__all__ = ["Range", "definitions_for", "read_range", "source_of"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,8 +3,6 @@
 `at_ticks` applies the live rules: non-numeric, out-of-range and stale samples are discarded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import AGE_MAX_S
 from fleetwarden.domain.signals.validation import VALUE_MAX
-
-__all__ = ["GAP", "TICKS_MAX", "Recording", "Ticks", "at_ticks"]
 
 TICKS_MAX = 5_000_000
 GAP = 1.5  # rows further apart than so many steps have a gap between them

@@ -1,7 +1,5 @@
 """Backtest report as a self-contained HTML file without scripts."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
@@ -10,8 +8,6 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.lab.backtest import Backtest
 from fleetwarden.lab.chart import picture
 from fleetwarden.lab.comparison import Comparison, cost_of
-
-__all__ = ["document", "lines", "page", "span_words"]
 
 ACTIONS_SHOWN = 200
 _STYLE = """

@@ -5,8 +5,6 @@ kit. It never sleeps, uses the network or writes outside the given folder. Each 
 result, and any difference is a bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,8 +18,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import Aggregation, Pair, Sample, SampleFault
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import FakeClock, FakeSignals, FakeSubstrate
-
-__all__ = ["Step", "walk"]
 
 TICK_S: Final = 15.0
 COOLDOWN_S: Final = 300.0

@@ -1,7 +1,5 @@
 """An MCP server in front of the HTTP API. Its only write is a proposal, which the policy decides like any other."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mcp.server import MCPServer
@@ -9,8 +7,6 @@ from mcp.types import ToolAnnotations
 
 import fleetwarden
 from fleetwarden.mcp_server.tools import Api, Tools
-
-__all__ = ["create_server"]
 
 INSTRUCTIONS = (
     "If you know the affected service, start with explain_service; otherwise with fleet_status. "

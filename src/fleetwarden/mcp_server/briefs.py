@@ -1,7 +1,5 @@
 """Reduce the API's responses to what a diagnosis needs. Each brief begins with what is wrong."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -9,8 +7,6 @@ from typing import Any
 from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.mcp_server.size import Json, shortened
 from fleetwarden.presentation.labels import counted, setting_change
-
-__all__ = ["RECORD_FIELDS", "explanation", "fleet", "incident", "incident_detail", "output", "picked", "release"]
 
 Item = Mapping[str, Any]
 RECORD_FIELDS = {

@@ -1,13 +1,9 @@
 """Keep each reply within a fixed size, since it takes up the assistant's context. A reply says what it leaves out."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
-
-__all__ = ["CHARACTERS_MAX", "Json", "fitted", "fitted_page", "shortened"]
 
 CHARACTERS_MAX = 8000  # measured as indented JSON, which a client may make of a reply
 TEXT_MAX = 600

@@ -1,7 +1,5 @@
 """The tools of the MCP server. Their docstrings are the descriptions that an assistant reads."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -18,8 +16,6 @@ from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.mcp_server import briefs
 from fleetwarden.mcp_server.size import Json, fitted, fitted_page, shortened
 from fleetwarden.presentation.times import parsed
-
-__all__ = ["Api", "Tools"]
 
 SCALE_FOR_S = 3600  # the default duration of a scale of an autoscaled service
 ERROR_MAX = 2000  # characters

@@ -1,15 +1,11 @@
 """Filtered scans of the tables that make up the console's timeline. Each scan reads a bounded number of rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum, auto
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["ActivityIndex", "Scanned", "Selection", "Table"]
 
 
 class Table(StrEnum):

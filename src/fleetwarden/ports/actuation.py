@@ -5,8 +5,6 @@ NotCalled. It never decides whether to act, retries or touches another target. W
 reports an unknown outcome.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 import msgspec
@@ -15,8 +13,6 @@ from fleetwarden.domain.actions import ActionRequest, Outcome
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.views import View
-
-__all__ = ["ActuationCall", "FleetActuator", "Stepper"]
 
 STEP_S = 20.0  # the deadline of a step
 

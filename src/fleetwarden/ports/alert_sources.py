@@ -1,15 +1,11 @@
 """Port for polling a monitoring system's alerts, to recover from missed or incomplete webhooks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.domain.records import Record
-
-__all__ = ["AlertSources", "Standing"]
 
 
 class Standing(Record):

@@ -4,12 +4,8 @@ A pool's allocation is the sum of its units' rows. A unit without a row uses its
 in the transaction that records a successful change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
-
-__all__ = ["Allocations"]
 
 
 class Allocations(Protocol):

@@ -1,12 +1,8 @@
 """Port for authenticating the source of a signal sample."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from fleetwarden.domain.signals.attestation import SentSample
-
-__all__ = ["SignalAuthenticator"]
 
 
 class SignalAuthenticator(Protocol):

@@ -4,15 +4,11 @@ A row is written only when its reason, streak or recommended count changes, not 
 and policy never reads them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["AutoscaleRow", "AutoscaleRows"]
 
 
 class AutoscaleRow(Record):

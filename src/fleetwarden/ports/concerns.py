@@ -1,14 +1,10 @@
 """The port for stored concerns. `controllers.state.concerns` writes them, together with their notices."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 
 from fleetwarden.domain.concerns import Concern, Topic
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = ["Concerns"]
 
 
 class Concerns(Protocol):

@@ -4,8 +4,6 @@ A source returns complete, validated snapshots. An unreadable file appears as an
 valid policy stays active.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 import msgspec
@@ -13,9 +11,7 @@ import msgspec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.policy.engine import Policy
-
-__all__ = ["Configuration", "ConfigurationSource", "SourceText"]
+from fleetwarden.domain.policy.document import Policy
 
 
 class SourceText(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,14 +1,10 @@
 """The console's stored state: browser sessions and chart samples. Neither is part of the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["ChartSegment", "ChartSegments", "ConsoleSession", "ConsoleSessions", "Flash", "Sample", "SignIn"]
 
 type Sample = tuple[float, float | None]  # seconds since the epoch, and the value from then on; None is a gap
 

@@ -1,13 +1,9 @@
 """Port for reading each service's last scale time from the ledger, for cooldowns."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = ["Cooldowns"]
 
 
 class Cooldowns(Protocol):

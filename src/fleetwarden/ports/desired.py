@@ -4,8 +4,6 @@ All times use the store's clock. An override or drift hold is inactive once it e
 recorded. Rows are ended, never deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignChange, ForeignField, ForeignState, Override
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
-
-__all__ = ["Baselines", "ForeignChanges", "ForeignDraft", "OverrideDraft", "ServiceOverrides"]
 
 
 class OverrideDraft(Record):

@@ -1,14 +1,10 @@
 """Drain evidence: proof that replicas can be removed, required before every reduction of an orchestrated workload."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["DrainEvidence", "DrainProvider"]
 
 
 class DrainEvidence(Record):

@@ -4,15 +4,11 @@ A restored store lacks everything that happened after its backup. It therefore s
 operator releases it and gives a reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["Epoch", "Epochs"]
 
 
 class Epoch(Record):

@@ -4,8 +4,6 @@ Ingestion stores an event, correlates it with its alert and enqueues one work it
 delivery only increments the delivery count. Events are evidence; nothing here acts on them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
@@ -13,8 +11,6 @@ from fleetwarden.domain.events.model import AlertState, FleetEvent, StoredEvent
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
-
-__all__ = ["LOG_ENTRIES_MAX", "TRIAGE", "Events", "Receipt"]
 
 TRIAGE: Final = "fleet_event_triage"  # the kind of the work; its payload is {"event": seq}, its key "event:E-<seq>"
 LOG_ENTRIES_MAX: Final = 200

@@ -4,8 +4,6 @@ A restart destroys the evidence of its cause, so this is captured first and reta
 time. Capture is best effort: it never blocks an action and policy never reads it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, runtime_checkable
@@ -13,18 +11,6 @@ from typing import Protocol, runtime_checkable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "LOG_BYTES_MAX",
-    "READ_BYTES_MAX",
-    "Captures",
-    "EvidenceSource",
-    "InstanceEvidence",
-    "LogQuery",
-    "LogReader",
-    "RawLog",
-    "StoredCapture",
-]
 
 READ_BYTES_MAX = 1 << 20  # of one log: more than is kept, because long lines are shortened
 LOG_BYTES_MAX = 16 << 20  # of one log that a person reads, searches or downloads

@@ -1,15 +1,11 @@
 """Ports for the faults of services and for incidents."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.incidents.model import Fault, Incident
 from fleetwarden.ports.pages import Page
-
-__all__ = ["Faults", "Incidents"]
 
 
 class Faults(Protocol):

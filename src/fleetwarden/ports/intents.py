@@ -4,8 +4,6 @@ These rows decide who may change a natively autoscaled service's replica count. 
 transaction. A revision written by someone else causes a conflict and is never overwritten.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Protocol
@@ -18,8 +16,6 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
-
-__all__ = ["UNREAD", "Convergence", "IntentRow", "Intents", "NextRevision", "Unread"]
 
 
 class Convergence(Record, gc=False):

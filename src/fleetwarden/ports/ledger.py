@@ -4,16 +4,12 @@ The store adds each ledger entry in the transaction that writes the row, so call
 later and changes no row. Exports read short pages and hold no long-lived snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.ledger import Seal
 from fleetwarden.domain.records import Record
-
-__all__ = ["Checkpoint", "CheckpointLog", "KeptText", "Ledger", "LedgerItem", "Texts"]
 
 LedgerItem = Mapping[str, JsonValue]
 

@@ -4,8 +4,6 @@ A row is queued in the transaction that reads its notice from the journal, so no
 outside any transaction, with at-least-once delivery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
@@ -15,17 +13,6 @@ from fleetwarden.domain.notifications.grouping import Delivery, DeliveryState
 from fleetwarden.domain.notifications.parser import NotifyDocument, Target
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
-
-__all__ = [
-    "BlockedRow",
-    "BlockedServices",
-    "Channel",
-    "Deliveries",
-    "Message",
-    "MessageRejected",
-    "NotifySource",
-    "TargetCount",
-]
 
 
 class Message(Record):

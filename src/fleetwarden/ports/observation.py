@@ -4,15 +4,11 @@ An observer reads many services per call and never changes anything. A service t
 the result, never reported as down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = ["FleetObserver"]
 
 
 class FleetObserver(Protocol):

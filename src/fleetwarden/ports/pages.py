@@ -1,11 +1,7 @@
 """Pagination and filters for list queries. A list rejects filters that it does not support."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["Page"]
 
 
 class Page(Record):

@@ -5,16 +5,12 @@ observations for the leader, stamped with the store's time when each began. Stal
 missing one never means down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["Bell", "Host", "Hosts", "Placements"]
 
 
 class Placements(Protocol):

@@ -4,14 +4,10 @@ A sample replaces the previous one with the same source, service, unit and kind.
 enter a lifecycle, the ledger or a feed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.signals.attestation import SentSample
-
-__all__ = ["PushedSamples", "SampleKey"]
 
 type SampleKey = tuple[str, str, str, str]  # service, source, unit of scale, kind
 

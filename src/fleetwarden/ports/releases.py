@@ -1,14 +1,10 @@
 """Storage for the release history of each service, and for the releases of applications."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.releases.application_release import ApplicationRelease
 from fleetwarden.domain.releases.history import History
-
-__all__ = ["ApplicationReleases", "ReleaseHistories"]
 
 
 class ReleaseHistories(Protocol):

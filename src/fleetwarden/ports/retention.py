@@ -1,15 +1,11 @@
 """Ports for retention: deleting old rows, and the files that sealed ledger ranges are archived to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.ledger import Seal
 from fleetwarden.ports.ledger import LedgerItem
-
-__all__ = ["LedgerArchive", "Retention"]
 
 
 class Retention(Protocol):

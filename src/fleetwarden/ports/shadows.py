@@ -3,15 +3,11 @@
 A run is written only when it starts and ends. Runs are used in reports, never in decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
 from fleetwarden.domain.autoscaling.shadow import ShadowRun
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["RUNS_MAX", "SHADOW_KEPT", "Shadows"]
 
 SHADOW_KEPT: Micros = 30 * 86_400 * SECOND
 RUNS_MAX: Final = 50_000  # per service; one verdict a minute for 30 days is 43,200

@@ -3,8 +3,6 @@
 A source returns bounded pages in a stable order, each tagged with its query and snapshot. The reader validates them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Protocol
 
@@ -12,8 +10,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.attestation import SentSample
 from fleetwarden.domain.signals.model import Definition, Pair, Reading
 from fleetwarden.domain.signals.query import SignalQuery
-
-__all__ = ["ResponseValidator", "SignalPageSource", "SourcePage"]
 
 
 class SourcePage(Record):

@@ -4,15 +4,11 @@ A provider reads many (service, signal) pairs in one bounded, read-only call. A 
 NoSample with a reason, never zero. Callers cannot supply queries, only symbols that the deployment defined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Pair, Reading
-
-__all__ = ["ScalingSignalProvider", "SignalProvider", "SingleSignalProvider"]
 
 
 class ScalingSignalProvider(Protocol):

@@ -6,8 +6,6 @@ only from `tx.now()`. A failed read raises StoreUnavailable and never returns an
 limit raises Refused and aborts the transaction instead of being truncated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 

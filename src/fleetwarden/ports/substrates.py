@@ -4,8 +4,6 @@ A provider is built in or registered in the entry-point group `fleetwarden.subst
 fleet.yml imports every provider, so a provider imports its client library no earlier than `open`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,28 +22,6 @@ from fleetwarden.ports.evidence import EvidenceSource
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageChange
-
-__all__ = [
-    "Advice",
-    "ApprovalAdvice",
-    "ChangeWatcher",
-    "Discoverer",
-    "Discovery",
-    "ImageChange",
-    "ImageKeeper",
-    "ImagePlanner",
-    "KeepAdvice",
-    "PortProber",
-    "ReplicaUsage",
-    "ReplicaUsageSource",
-    "RevisionReader",
-    "SnapshotKeeper",
-    "Substrate",
-    "SubstrateContext",
-    "SubstrateProvider",
-    "Usage",
-    "UsageSource",
-]
 
 
 class Advice(str):

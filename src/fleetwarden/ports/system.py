@@ -4,8 +4,6 @@ No other code reads the time, sleeps or draws random numbers, so a seeded simula
 Implementations must never block beyond the given timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from threading import Event
 from typing import NamedTuple, Protocol
@@ -13,8 +11,6 @@ from typing import NamedTuple, Protocol
 import msgspec
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
-
-__all__ = ["Boot", "Clock", "IdSource", "Notice", "Notifier"]
 
 
 class Boot(NamedTuple):

@@ -1,7 +1,5 @@
 """Image registries, and storage for what they offer and for the state of the services that follow them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
@@ -10,8 +8,6 @@ from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.images import Reference
 from fleetwarden.domain.updates.holds import Hold
 from fleetwarden.domain.updates.model import Image, Repository, Update
-
-__all__ = ["ImageChange", "ImageRegistry", "RegistryError", "UpdateRecords"]
 
 
 class RegistryError(Retryable):

@@ -3,15 +3,11 @@
 An immutable row is appended when an action that selected a version ends. It records the rollout, not its health.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["RanVersion", "VersionHistory"]
 
 
 class RanVersion(Record):

@@ -4,8 +4,6 @@ A service has at most one running watch, and only a running watch is mutable. It
 each written once. Evaluation happens elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.watches.watch import DeployWatch, Findings, OnFail, Quarantine, WatchStatus
 from fleetwarden.ports.pages import Page
-
-__all__ = ["Quarantines", "Tally", "WatchDraft", "Watches"]
 
 
 class WatchDraft(Record):

@@ -4,14 +4,10 @@ The page itself is the table: each entry quotes its messages, with "…" for the
 link for people, so no decision may depend on one.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from dataclasses import dataclass
 from pathlib import Path
-
-__all__ = ["PAGE", "Entry", "entries", "entries_for", "help_commands", "page_text"]
 
 PAGE = "why-is-it-waiting"
 MATCHES_MAX = 3

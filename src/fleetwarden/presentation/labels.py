@@ -1,38 +1,8 @@
 """Labels for kinds, states and verdicts.  A dry run says "would", and an unknown outcome is never called failed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
-
-__all__ = [
-    "SETTINGS_IN_RETRY",
-    "TONES",
-    "UPDATE_OUTCOMES",
-    "UPDATE_TONES",
-    "act",
-    "acting_on",
-    "actor",
-    "amount",
-    "asked_for",
-    "counted",
-    "done_words",
-    "freeze_words",
-    "impact_in",
-    "quorums",
-    "requester",
-    "running_versions",
-    "scaling_mode",
-    "setting_change",
-    "state_counts",
-    "state_of",
-    "status_word",
-    "update_state",
-    "verdict_word",
-    "version_pair",
-    "work_kind",
-]
 
 SETTINGS_IN_RETRY = "A retry keeps the running settings. Apply any fix to them first, as with docker compose up -d."
 _VERBS = {  # kind → infinitive, past

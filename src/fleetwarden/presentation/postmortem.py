@@ -1,13 +1,9 @@
 """An incident as a Markdown document, to start a post-mortem from. Times are in UTC."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
-
-__all__ = ["markdown"]
 
 _MARKUP = re.compile(r"[\\`*_\[\]<>|&~]")
 

@@ -1,11 +1,7 @@
 """Describe a stored copy of a service's data, in the same words for the CLI, the console and `doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
-
-__all__ = ["UNIQUE_WRITES", "in_units", "left_out_of", "size_of", "state_of", "taken_before", "time_of"]
 
 UNIQUE_WRITES = "may hold writes that exist nowhere else"
 _OCCASIONS = {

@@ -4,12 +4,8 @@
 timestamp is shown unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
-
-__all__ = ["STAMP", "ago", "instant_of", "localised", "parsed", "shown", "since", "spelled", "zoned"]
 
 
 def spelled(seconds: float) -> str:

@@ -4,5 +4,3 @@ This is the only layer that uses SQL and database drivers. It implements `ports.
 work items, leases and runtime changes. It never evaluates policy, calls external systems, or exposes cursors, rows or
 driver exceptions.
 """
-
-__all__: list[str] = []

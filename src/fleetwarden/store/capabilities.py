@@ -4,15 +4,11 @@ It checks that a rollback leaves nothing behind, that a compare-and-swap has exa
 allows one open record per target. A store that fails is refused; there is no non-atomic fallback.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from fleetwarden.domain.actions import ActionRequest, LeaseFence, OutboxRecord, Verdict
 from fleetwarden.domain.errors import FleetError, IllegalMove, Misconfigured, TargetBusy
 from fleetwarden.ports.stores import DecisionDraft, OutboxDraft, Store, Tx
-
-__all__ = ["require_capabilities"]
 
 _CALLS = ("transact", "read", "health", "close")
 _PARTS = {

@@ -4,8 +4,6 @@ Opening locks a SQLite file, migrates the schema, runs the self-test and voids t
 required driver is imported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -13,23 +11,13 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.capabilities import require_capabilities
-from fleetwarden.store.sqlite.lock import LockHolder, lock_holder, refuse_network_file_system
+from fleetwarden.store.sqlite.lock import refuse_network_file_system
 from fleetwarden.store.urls import sqlite_path
 
 if TYPE_CHECKING:
     from fleetwarden.store.postgresql.engine import PostgresqlStore
     from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
     from fleetwarden.store.sqlite.engine import SqliteStore
-
-__all__ = [
-    "LockHolder",
-    "limit_stalls",
-    "lock_holder",
-    "open_store",
-    "open_wakeup_channel",
-    "require_capabilities",
-    "sqlite_path",
-]
 
 
 def open_store(

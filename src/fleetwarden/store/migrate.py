@@ -4,8 +4,6 @@ An empty database gets the current tables directly, an older one is migrated, an
 unchanged. Opening an up-to-date database takes one query and does not import Alembic.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
@@ -22,16 +20,6 @@ if TYPE_CHECKING:
 
     import psycopg
 
-__all__ = [
-    "HEAD",
-    "creation",
-    "ensure_postgresql",
-    "ensure_sqlite",
-    "migrate",
-    "postgresql_revision",
-    "refuse_if_unknown",
-    "sqlite_revision",
-]
 
 HEAD = REVISIONS[-1]
 _READ_REVISION = f"SELECT version_num FROM {VERSION_TABLE}"  # noqa: S608 -- a constant of ours

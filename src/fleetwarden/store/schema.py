@@ -9,65 +9,7 @@ Every query of a rule has its index (a test reads the query plans).  A change he
 `migrations/versions` and its name at the end of `REVISIONS`; a test compares a fresh schema with a migrated one.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
-
-__all__ = [
-    "METADATA",
-    "REVISIONS",
-    "VERSION_TABLE",
-    "alerts",
-    "allocations",
-    "application_releases",
-    "approvals",
-    "autoscale_rows",
-    "baselines",
-    "blocked_services",
-    "captures",
-    "chart_segments",
-    "concerns",
-    "console_sessions",
-    "decisions",
-    "deliveries",
-    "deploy_watches",
-    "epochs",
-    "events",
-    "executions",
-    "facts",
-    "foreign_changes",
-    "freezes",
-    "host_sightings",
-    "hosts",
-    "image_repositories",
-    "incidents",
-    "intents",
-    "journal",
-    "leases",
-    "ledger",
-    "ledger_events",
-    "number_floors",
-    "outbox",
-    "overrides",
-    "placements",
-    "pushed_samples",
-    "quarantines",
-    "ran_versions",
-    "reports",
-    "seals",
-    "service_faults",
-    "service_overrides",
-    "service_releases",
-    "service_updates",
-    "shadow_runs",
-    "signal_marks",
-    "texts",
-    "tokens",
-    "update_holds",
-    "version_table",
-    "votes",
-    "work_items",
-]
 
 METADATA = sa.MetaData()
 _BIG = sa.BigInteger().with_variant(sa.Integer(), "sqlite")  # only INTEGER can be SQLite's row id

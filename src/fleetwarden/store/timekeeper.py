@@ -4,8 +4,6 @@ A step is detected by comparing the wall clock with the machine's uptime, also a
 reboot, only a clock that is behind the newest stored time shows a step: one that is ahead looks like downtime.
 """
 
-from __future__ import annotations
-
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
@@ -16,8 +14,6 @@ import msgspec
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.wall_time import ClockStep, offset_at, readings_of
 from fleetwarden.ports.system import Boot, Clock
-
-__all__ = ["FACTS", "STEPS", "Reading", "Timekeeper", "UncorrectedTime", "offset_in", "timekeeper_of"]
 
 STEPS, ANCHOR, PINS = FACTS = "store.clock_steps", "store.clock_anchor", "store.clock_pins"
 TOLERANCE = 2 * SECOND  # a smaller jump is followed

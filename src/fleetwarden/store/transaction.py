@@ -5,8 +5,6 @@ prevents deadlocks. A transaction that deadlocks anyway is aborted and retried. 
 ascending order, and gives up after a short wait for any row.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 
@@ -75,8 +73,6 @@ from fleetwarden.store.repositories.runtime.metadata import StoredFacts
 from fleetwarden.store.repositories.runtime.tokens import StoredTokens
 from fleetwarden.store.repositories.runtime.work import StoredWork
 from fleetwarden.store.sql.session import Session
-
-__all__ = ["Nesting", "Transaction"]
 
 
 class _Repository[P]:

@@ -1,12 +1,8 @@
 """The forms of a store's URL."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from fleetwarden.domain.errors import Misconfigured
-
-__all__ = ["sqlite_path"]
 
 _POSTGRESQL = ("postgresql://", "postgres://")
 _SQLITE = "sqlite:///"

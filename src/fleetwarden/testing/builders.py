@@ -4,8 +4,6 @@
 record that no configuration file or observer could produce.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
@@ -25,20 +23,10 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
-from fleetwarden.domain.policy.engine import Options, Policy
+from fleetwarden.domain.policy.document import Options, Policy
 from fleetwarden.domain.policy.rules import Defaults, Rule
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.ports.configuration import Configuration
-
-__all__ = [
-    "a_configuration",
-    "a_fleet",
-    "a_policy",
-    "a_request",
-    "a_service",
-    "an_instance",
-    "an_observation",
-]
 
 
 def a_service(name: str = "web", *, process: bool = False, **fields: Any) -> Service:

@@ -4,18 +4,14 @@ Like the file source, it returns only complete snapshots. A change applies from 
 is simulated too.
 """
 
-from __future__ import annotations
-
 from threading import Lock
 
 import msgspec
 
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.policy.engine import Policy
+from fleetwarden.domain.policy.document import Policy
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.testing.builders import a_configuration
-
-__all__ = ["FakeConfiguration"]
 
 
 class FakeConfiguration:

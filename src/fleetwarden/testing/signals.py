@@ -3,16 +3,12 @@
 It copies the initial values. A service without a value yields an error, never 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from threading import Lock
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import Aggregation, NoSample, Pair, Reading, Sample, SampleFault, SignalScope
-
-__all__ = ["FakeSignals"]
 
 
 class FakeSignals:

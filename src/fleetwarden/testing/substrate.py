@@ -5,8 +5,6 @@ still holds: no effect exceeds the declared lateness, a refusal changes nothing,
 not redelivered, and observations carry the caller's start time. `log` records the ground truth, for tests only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -30,8 +28,6 @@ from fleetwarden.domain.releases.versions import NOT_UP, ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Answer", "Delivery", "Effect", "FakeSubstrate"]
 
 type _Step = tuple[int, Callable[[], object]]  # the instance, and what happens to it
 KINDS = frozenset({Kind.RESTART, Kind.SCALE, Kind.STOP, Kind.START, Kind.DEPLOY, Kind.ROLLBACK})

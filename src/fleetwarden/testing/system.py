@@ -3,15 +3,11 @@
 `step` moves only the wall clock, as a bad time server would, and leaves monotonic time unchanged.
 """
 
-from __future__ import annotations
-
 import hashlib
 from threading import Event, Lock
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.system import Boot
-
-__all__ = ["START", "FakeClock", "FakeIds"]
 
 START: Micros = 1_800_000_000 * SECOND  # 2027-01-15T08:00:00Z
 

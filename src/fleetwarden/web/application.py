@@ -1,7 +1,5 @@
 """The ASGI app factory: routers, error handlers and middleware for one plane."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -51,8 +49,6 @@ from fleetwarden.web.routes import (
 from fleetwarden.web.routes import ledger as routes_ledger
 from fleetwarden.web.transport.headers import Guard
 from fleetwarden.web.transport.subpath import SubPath
-
-__all__ = ["OPENAPI_URL", "PREFIX", "create_app"]
 
 OPENAPI_URL = "/api/openapi.json"
 API = (

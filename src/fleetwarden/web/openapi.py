@@ -4,8 +4,6 @@ It drops FastAPI's 422, which is never sent, and adds the real error responses. 
 token, so clients can be generated first.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from fastapi import FastAPI
@@ -14,8 +12,6 @@ from pydantic import TypeAdapter
 
 from fleetwarden.app.responses import core
 from fleetwarden.web.api.errors import MEDIA_TYPE
-
-__all__ = ["document"]
 
 SCHEMA = "ProblemDetails"
 REFUSALS = {

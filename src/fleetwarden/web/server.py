@@ -5,8 +5,6 @@ requires TLS or a declared TLS-terminating proxy, to keep tokens encrypted. Ther
 ledger. Signals only request shutdown, and the caller stops the plane.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -29,8 +27,6 @@ from fleetwarden.web.transport.on_demand import OnDemand
 from fleetwarden.web.transport.protocol import Wire, reserve_descriptors
 from fleetwarden.web.transport.proxy import BehindProxy
 from fleetwarden.web.transport.wrong_tokens import WrongTokens
-
-__all__ = ["Beyond", "bind", "serve", "url_of"]
 
 BACKLOG = 256
 KEEP_ALIVE_S = 5

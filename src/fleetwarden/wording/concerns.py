@@ -1,15 +1,11 @@
 """The words of concerns, and of their ends. A text that does not name `{service}` is written after the subject."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.concerns import Found
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.wording.entries import Entry
 from fleetwarden.wording.notices import KEEP_OR_REVERT, run
-
-__all__ = ["ENTRIES"]
 
 _STAYS = "this is the second external change, so it stays until an operator decides; repairs go on"
 _NO_SIGNAL = "{service} has lacked a scaling signal for {minutes} minutes"

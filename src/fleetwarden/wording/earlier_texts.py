@@ -4,11 +4,7 @@ The ledger is never rewritten, so a message can still quote such a sentence: the
 before the upgrade, or a notice that was not yet delivered.
 """
 
-from __future__ import annotations
-
 from fleetwarden.domain.redaction import MASK
-
-__all__ = ["masked"]
 
 _LABELS = ("last output: ", "health check failed: ")
 

@@ -1,10 +1,6 @@
 """The form of an entry in the catalogue."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
-
-__all__ = ["Entry"]
 
 
 class Entry(NamedTuple):

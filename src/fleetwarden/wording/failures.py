@@ -1,14 +1,10 @@
 """The entries for failures, and for the halts and notes of rollouts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.failures import Failing, Halted, Note
 from fleetwarden.domain.releases.versions import DATA_STAYS, UNCOVERED_DATA
 from fleetwarden.wording.entries import Entry
-
-__all__ = ["ENTRIES"]
 
 _UNTOUCHED = "nothing was replaced, since "
 _MEMBER = "the {action} of {member}, which it moves with, "

@@ -1,7 +1,5 @@
 """Arrange a queued message for its target: what happened, where to act on it, and then why."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec.structs import replace
@@ -17,8 +15,6 @@ from fleetwarden.ports.notices import Message
 from fleetwarden.presentation.help_entries import entries, entries_for
 from fleetwarden.wording.earlier_texts import masked
 from fleetwarden.wording.sentences import entry_of
-
-__all__ = ["message_of", "signature"]
 
 PRODUCT = "fleetwarden"
 SUMMARY_CHARACTERS_MAX = 1000

@@ -1,14 +1,10 @@
 """The words of notices. A text that does not name `{service}` is written after the notice's subject."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.notices import Act, Told
 from fleetwarden.wording.entries import Entry
-
-__all__ = ["ENTRIES", "KEEP_OR_REVERT", "run"]
 
 
 def run(verb: Verb) -> str:

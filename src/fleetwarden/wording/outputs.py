@@ -1,7 +1,5 @@
 """Words with a program's output, for the ledger and the API. A message gets output only if its target allows that."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -11,8 +9,6 @@ from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import ObservedService, probe_output
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.wording.sentences import Speaker, say
-
-__all__ = ["in_full", "observed_detail", "purpose_of", "repaired_output", "with_output", "worded"]
 
 
 def with_output(text: str, output: str) -> str:

@@ -1,13 +1,9 @@
 """The state of a running rollout in words, shared by its progress and its service's status."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.stalls import stall_report
 from fleetwarden.wording.outputs import in_full
-
-__all__ = ["activity", "is_paused", "summary"]
 
 
 def is_paused(rollout: Rollout) -> bool:

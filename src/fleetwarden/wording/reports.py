@@ -1,15 +1,11 @@
 """The words of a report. An entry's `more` is its line, and its `text` the title of a report without other lines."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.messages.lines import Line
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.wording.entries import Entry
 from fleetwarden.wording.notices import run
-
-__all__ = ["ENTRIES"]
 
 _UPDATED = "{service} is updated to {version}"
 _AVAILABLE = "{service}: {version} is available"

@@ -1,7 +1,5 @@
 """Turn a reason into words."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import UTC, tzinfo
@@ -16,8 +14,6 @@ from fleetwarden.domain.sentences import capitalised, listed, prose, sentence
 from fleetwarden.presentation.times import spelled
 from fleetwarden.wording.catalogue import CATALOGUE
 from fleetwarden.wording.entries import Entry
-
-__all__ = ["FIELD", "Speaker", "entry_of", "say", "sentence_of", "summary_of"]
 
 FIELD = re.compile(r"\{(\w+)(?::(\w+))?\}")
 _PART = re.compile(r"\[([^]]*)\]|([^[]+)")  # optional, or not

@@ -4,8 +4,6 @@ A title stands alone on a lock screen: it has the name, whether the service serv
 act. The body does not repeat the title. It has the cause, the state of the data, and one next step.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from datetime import tzinfo
@@ -28,8 +26,6 @@ from fleetwarden.domain.releases.versions import UNCOVERED_DATA
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.presentation.times import spelled
 from fleetwarden.wording.sentences import Speaker
-
-__all__ = ["Text", "approval", "condition", "event", "incident_ended", "incident_open", "report"]
 
 ACT = "Action needed"
 TITLE_MAX = 160

@@ -1,7 +1,5 @@
 """Approvals, freezes, tokens and refusals, as people meet them on the command line."""
 
-from __future__ import annotations
-
 import os
 import signal
 

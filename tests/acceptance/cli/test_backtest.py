@@ -1,7 +1,5 @@
 """`fleetwarden backtest` as a person has it: a file or a real Prometheus in, figures, JSON and a page out."""
 
-from __future__ import annotations
-
 import json
 import time
 import urllib.request

@@ -1,7 +1,5 @@
 """A version that comes up and falls over, under the real program: seen by its watch, taken back, and kept away."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Backup, restore and move at a terminal, with real planes and processes: nothing is lost and nothing happens twice."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """Events as people meet them at a terminal."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.acceptance.cli.world import World, eventually

@@ -1,7 +1,5 @@
 """The examples as they are shipped, on other ports: what their pages promise happens."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

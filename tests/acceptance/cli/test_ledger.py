@@ -1,7 +1,5 @@
 """The ledger at a terminal: verified beside a running plane, without one, and by a file that knows nothing of us."""
 
-from __future__ import annotations
-
 import signal
 import sqlite3
 import subprocess

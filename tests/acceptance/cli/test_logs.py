@@ -1,7 +1,5 @@
 """`logs`: what replicas wrote last, as a person asks for it at a terminal."""
 
-from __future__ import annotations
-
 from tests.acceptance.cli.world import World, eventually
 
 REGISTRY = """\

@@ -1,7 +1,5 @@
 """A plane that reconciles nothing still does what people have said yes to, and nothing else."""
 
-from __future__ import annotations
-
 from tests.acceptance.cli.world import ASKS, SETTINGS, World, eventually
 
 

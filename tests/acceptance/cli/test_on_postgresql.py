@@ -1,7 +1,5 @@
 """The same at a terminal where the store is a server: the data folder's own lock says which plane answers for it."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Overrides, plan and history as people meet them at a terminal, on real processes."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

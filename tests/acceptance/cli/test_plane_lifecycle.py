@@ -1,7 +1,5 @@
 """The life of a plane as somebody at a terminal sees it: up, healed, explained, ended, taken over again, stopped."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

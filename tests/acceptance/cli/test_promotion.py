@@ -1,7 +1,5 @@
 """A promotion pipeline in a process of its own, beside a plane in another: asked over HTTP, granted at a terminal."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator, Mapping

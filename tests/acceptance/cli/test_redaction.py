@@ -1,7 +1,5 @@
 """Canaries: secrets that a plane was given stand in no log, ledger, answer, page, screen, backup or child."""
 
-from __future__ import annotations
-
 import signal
 import sqlite3
 import urllib.request

@@ -1,7 +1,5 @@
 """One person and two teams, configured from the pages alone, at a terminal against a real plane."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -4,8 +4,6 @@ Everything that a world starts inherits `CLI_WORLD=<name>`, so that exactly its 
 the kernel and the command line are asked what is true; nothing of the product is imported.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Assertions on the auditor's findings."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.acceptance.crash.audit import audit, gather

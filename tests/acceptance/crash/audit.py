@@ -4,8 +4,6 @@ It shares no code with the product. It reads the ledger with plain SQL, and the 
 logs that the services wrote. Each rule is a short function of those facts that yields violations.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import Counter

@@ -3,8 +3,6 @@
 Like the rest of the auditor, they use only plain SQL and the services' own logs.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import dropwhile, pairwise

@@ -3,8 +3,6 @@
 A client that got no response because the plane died retries with the same key.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Fixtures of the crash matrix: one server process that forks planes, and worlds that clean up after themselves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path

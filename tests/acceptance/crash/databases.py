@@ -7,8 +7,6 @@ own `clock_timestamp`, which adds the offset in `test_clock`. It takes precedenc
 Creating the tables costs as much as running a plane, so schemas are emptied and reused.
 """
 
-from __future__ import annotations
-
 import itertools
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """How much of the matrix is run, and on which database."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

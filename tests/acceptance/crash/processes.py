@@ -4,8 +4,6 @@ Every process of a world inherits `CRASH_WORLD=<name>`, so that a test finds and
 without the product's marker.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -8,8 +8,6 @@ clock.  Passes run manually and in sequence, so that a kill point is the same in
 the plane runs as under `up`.  An interrupted plan resumes at the step of the kill, so client steps are idempotent.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import importlib

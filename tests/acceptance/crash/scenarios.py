@@ -5,8 +5,6 @@ Successive planes run a scenario's `steps`, each resuming at the step in which t
 when the product gains one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

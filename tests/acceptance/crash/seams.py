@@ -5,8 +5,6 @@ are counted, so `commit_1.before#2` identifies one point of a run. The kill is a
 handler runs and nothing is flushed or released.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections import Counter

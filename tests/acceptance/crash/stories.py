@@ -3,8 +3,6 @@
 A story's `deaths` are its specific kill points. Those common to all actions are covered by `scenarios`.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The auditor accepts a correct history, and each rule catches its planted fault."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ in every scenario, including later occurrences of a step (FLEETWARDEN_CRASH_DATA
 runs every scenario without a kill, to check that all its steps are listed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """A reused schema is indistinguishable from a new one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

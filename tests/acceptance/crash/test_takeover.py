@@ -1,7 +1,5 @@
 """Takeover from a dead plane: how soon it resumes, what must wait, and what an operator must settle."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Kills of a plane with one thread per controller, and of the `up` command itself."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 

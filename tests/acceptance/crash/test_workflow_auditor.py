@@ -1,7 +1,5 @@
 """The workflow rules of the auditor accept correct histories, and each catches its planted fault."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 from collections.abc import Callable, Iterator, Mapping

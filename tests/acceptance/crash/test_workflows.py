@@ -4,8 +4,6 @@ Each workflow runs once without a kill, and once per kill point. The quick depth
 and the full depth on both sides of each; databases alternate.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

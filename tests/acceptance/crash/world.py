@@ -4,8 +4,6 @@ Each service is a shell that logs its start and marker to `starts` and then beco
 independent of the plane and the database.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The quickstart under a real Prometheus and Alertmanager, with the files that it ships: from alert to remedy."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """Real Prometheus, real Alertmanager, one plane: an alert arrives, and its end closes it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A person's answer over HTTP: explicit, once, attributed, and asked again what holds by now."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.app.auth.identity import Role

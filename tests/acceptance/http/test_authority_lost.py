@@ -1,7 +1,5 @@
 """The store does not answer: every route says so, and none answers as if there were nothing."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

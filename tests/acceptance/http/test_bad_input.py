@@ -1,7 +1,5 @@
 """Whatever cannot be read is a 400 that names the field, a 413 or a 408; nothing of it happens, and nothing breaks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Freezing, settling, policy overrides, tokens, health and the end of a plane, as an operator meets them over HTTP."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests of one service that meet: none gets past the rules of another, and none silently holds up another."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -10,7 +8,7 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import ProcessSpec, Service
 from fleetwarden.domain.policy.approvers import Approvers
-from fleetwarden.domain.policy.engine import Rule
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from tests.acceptance.http.world import World
 

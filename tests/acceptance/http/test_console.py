@@ -1,7 +1,5 @@
 """The page, as somebody with a browser and without scripts meets it, and as somebody who means harm does."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

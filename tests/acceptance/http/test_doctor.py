@@ -1,7 +1,5 @@
 """The doctor over HTTP, and what a probe tells without a token: what does not move, and what to do about it."""
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.identity import Role, local_admin
 from fleetwarden.app.auth.rotation import rotate
 from fleetwarden.controllers.maintenance.epochs import begin_restored

@@ -1,7 +1,5 @@
 """Bodies of events that arrive together: judged in one turn, each answered for itself."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """Events over HTTP: who may send, what is answered, and what a bad body does, which is nothing."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from pathlib import Path

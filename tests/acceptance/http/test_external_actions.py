@@ -1,7 +1,5 @@
 """Other systems' own actions over HTTP: asked, granted, claimed once, ended once, and never on a doubt."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -10,7 +8,7 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.parsing.nodes import located
-from fleetwarden.domain.policy.engine import read_policy
+from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from tests.acceptance.http.world import World
 

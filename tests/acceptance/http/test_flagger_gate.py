@@ -1,7 +1,5 @@
 """A canary's gate asks again and again: open for one revision, shut on any doubt, and written down once."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A sender posts what it saw; the service is looked at, decided on, restarted, watched, and the alert closes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

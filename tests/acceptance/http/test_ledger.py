@@ -1,7 +1,5 @@
 """The sealed ledger over HTTP: what a plane did is verified from outside, and a rule is read as it was."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Who is told what, messages and their fate, over HTTP; addresses and secrets are never part of an answer."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer

@@ -4,8 +4,6 @@ A generator makes requests from the document and judges each answer by it.  Besi
 much has happened are held against the same shapes, since generated ids find mostly nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

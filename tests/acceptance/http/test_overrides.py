@@ -1,12 +1,11 @@
 """Overrides, others' changes, the plan and a service's history, over HTTP and on the page."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
-from fleetwarden.domain.fleet import DesiredState, Mode, ScalingBlock
+from fleetwarden.domain.fleet import DesiredState, Mode
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.testing import a_fleet, a_service
 from tests.acceptance.http.world import World
 

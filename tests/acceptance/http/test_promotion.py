@@ -1,7 +1,5 @@
 """A pipeline's own merge through `fleetwarden.promotion`: no flip without an allow or a grant, and none twice."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """People propose actions over HTTP: decided as for everybody, attributed, held, and repeated without being doubled."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

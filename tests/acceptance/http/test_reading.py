@@ -1,7 +1,5 @@
 """What the lists and single records answer: newest first, page by page, filtered, complete."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Beyond its own machine a plane answers by TLS, or its declared proxy; nobody else, and never by accident."""
 
-from __future__ import annotations
-
 import ssl
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """Who may do what: every route of the API, asked with every role, with no token and with a wrong one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

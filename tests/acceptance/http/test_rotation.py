@@ -1,7 +1,5 @@
 """Tokens that end: by rotation with an overlap, by their own end, and never the last way in."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The server on a real socket: one address, one port, and an end that lets answers finish."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

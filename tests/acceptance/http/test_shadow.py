@@ -1,7 +1,5 @@
 """Shadow reports over HTTP: what would have been asked for, next to what the other controller did."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Samples that services push, and the plane's own metrics, over HTTP."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Teams, quorums, roles limited to groups and freezes of a scope, as HTTP shows and takes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -10,7 +8,7 @@ import pytest
 
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.policy.approvers import Approvers
-from fleetwarden.domain.policy.engine import Rule
+from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.testing import a_policy, a_service
 from tests.acceptance.http.world import World
 

@@ -1,7 +1,5 @@
 """Watches and quarantines over HTTP, and a watch of one's own through the public names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A whole plane behind the HTTP application, in one process: real operations, controllers and store; a fake world."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Mapping

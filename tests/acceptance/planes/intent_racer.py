@@ -4,8 +4,6 @@ Each line of stdin is the expected revision. The line of stdout reports whether 
 replicas, was accepted.
 """
 
-from __future__ import annotations
-
 import sys
 
 from fleetwarden.adapters.system import SystemClock

@@ -4,8 +4,6 @@ Names include the test run's pid, so that parallel runs do not collide. Everythi
 namespace also deletes its veth pair.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 A line of stdin names a target; the answer of the gate is the line of stdout.
 """
 
-from __future__ import annotations
-
 import sys
 
 from fleetwarden.adapters.system import SystemClock, SystemIds

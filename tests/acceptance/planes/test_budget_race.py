@@ -1,7 +1,5 @@
 """Two processes repeatedly race for the last slot of a budget, and exactly one gets it."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import partial
 

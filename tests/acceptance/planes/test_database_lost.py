@@ -1,7 +1,5 @@
 """Planes recover from dropped connections and a database restart without repeating an action."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

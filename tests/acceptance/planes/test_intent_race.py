@@ -1,7 +1,5 @@
 """Several processes repeatedly race to write the same revision, and exactly one is accepted."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 
 import pytest

@@ -1,7 +1,5 @@
 """With the reconciler off on two planes, an approved action is executed once, by the plane of its host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Network partition: the leader is cut off from the database and the other planes, using network namespaces."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Three planes on one PostgreSQL, two of them on one host: one leads each pass, however many of them are killed."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

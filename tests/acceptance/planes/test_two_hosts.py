@@ -1,7 +1,5 @@
 """Two planes on one PostgreSQL: one leads, each observes and acts on its own host, and a dead leader is replaced."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

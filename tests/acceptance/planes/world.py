@@ -4,8 +4,6 @@ A host here is a name and a folder; what runs on it inherits its folder's marker
 a process is.  The database is asked directly what was decided, fenced and done.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

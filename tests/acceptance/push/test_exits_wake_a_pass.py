@@ -1,7 +1,5 @@
 """A killed process is repaired by a targeted pass, long before the next full pass."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

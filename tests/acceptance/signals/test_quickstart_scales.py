@@ -1,7 +1,5 @@
 """The shipped program on a Prometheus signal: the quickstart's burst and drain, and a source that fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Signals from a real Prometheus: values, sample ages, missing data and autoscaling."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

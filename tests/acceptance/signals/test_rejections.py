@@ -1,7 +1,5 @@
 """A running plane rejects each kind of invalid Prometheus sample with its own reason, and scales on none of them."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -8,8 +8,6 @@ transaction that keeps events, such as `within#2`: `before` it begins, `within` 
 committed), `after` the commit and before anybody is answered.  The kill is SIGKILL to the own process.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

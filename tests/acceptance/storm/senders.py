@@ -3,8 +3,6 @@
 Like Alertmanager, a sender retries a body until it gets a 202. It records only what it sent and what was acknowledged.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import threading

@@ -1,7 +1,5 @@
 """An alert storm with half the fleet down, a slow database, and a plane that is killed twice."""
 
-from __future__ import annotations
-
 import json
 import random
 from bisect import bisect_right

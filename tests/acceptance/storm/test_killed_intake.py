@@ -1,7 +1,5 @@
 """SIGKILL at each point of event ingestion: acknowledged bodies are stored, and others completely or not at all."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.acceptance.crash.depth import FULL, ON_BOTH_IN_FULL

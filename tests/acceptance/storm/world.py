@@ -1,7 +1,5 @@
 """A fleet of sleeping processes under one real plane, on either database, that is killed and started again."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """What every configuration source promises, whether it reads files or a test's words."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Protocol
 

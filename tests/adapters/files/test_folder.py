@@ -1,7 +1,5 @@
 """The configuration folder on a real disk: what it reads, what it keeps when a file goes bad, and what it refuses."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The text of a rule can be read as it was when it decided, whatever the files say by now."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.adapters.files.folder import ConfigurationFolder

@@ -1,7 +1,5 @@
 """YAML as a located tree: YAML 1.2's scalars, every value with its line, and one clear refusal for anything else."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable

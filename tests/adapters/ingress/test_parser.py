@@ -1,7 +1,5 @@
 """Each sender's format is normalised to events, or refused."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import random

@@ -1,7 +1,5 @@
 """The way out, with the real library: web hooks and mail to servers on loopback, refusals, what must not be said."""
 
-from __future__ import annotations
-
 import email
 import json
 import socketserver

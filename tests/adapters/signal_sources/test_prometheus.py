@@ -1,7 +1,5 @@
 """Parsing of Prometheus responses: an invalid part is no data, and does not affect the others."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

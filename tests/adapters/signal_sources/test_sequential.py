@@ -1,7 +1,5 @@
 """A provider without the bulk call is read pair by pair only in this process, and then bounded and fair."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

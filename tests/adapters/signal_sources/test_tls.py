@@ -1,7 +1,5 @@
 """A real TLS server on loopback: server trust, client authentication and rotated secrets."""
 
-from __future__ import annotations
-
 import base64
 import datetime as dt
 import ipaddress

@@ -1,7 +1,5 @@
 """Placeholders in process blocks: filled or refused, and everything else in braces left alone."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

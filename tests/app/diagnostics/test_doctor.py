@@ -1,7 +1,5 @@
 """Local `doctor` checks report each problem with a fix, and change nothing."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`status`, `explain` and `doctor` report what blocks a service, and the command that unblocks it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

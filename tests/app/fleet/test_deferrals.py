@@ -1,7 +1,5 @@
 """Reporting of deferred actions and of slow or overdue passes, on a manually stepped plane."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The conditions under which `explain` says that a replica count would change."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.app.fleet.explain import _scaling_would_change

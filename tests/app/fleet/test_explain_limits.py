@@ -1,7 +1,5 @@
 """The limits that `explain` shows match the evaluation, and keys without effect are rejected."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

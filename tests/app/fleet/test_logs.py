@@ -1,7 +1,5 @@
 """Reading a service's output, and the errors when it is unavailable."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

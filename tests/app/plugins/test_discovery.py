@@ -1,7 +1,5 @@
 """Plug-in discovery through entry points, using real package metadata on the path."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Secrets in files are read, reloaded and never displayed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings: released names and defaults, precedence of sources, and validation errors."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The data folder: permissions, the plane's lock and address, and the admin token."""
 
-from __future__ import annotations
-
 import os
 import stat
 import subprocess

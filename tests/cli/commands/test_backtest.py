@@ -1,7 +1,5 @@
 """Options of `backtest` that do not go together, and texts that say no time and no query."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`import hpa` at a terminal: a block to be copied, JSON for programs, a refusal that says where."""
 
-from __future__ import annotations
-
 import io
 import json
 import sys

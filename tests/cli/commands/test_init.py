@@ -1,7 +1,5 @@
 """`init` writes a folder that loads, changes nothing by itself, and overwrites nothing."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 
@@ -12,7 +10,7 @@ from fleetwarden.adapters.files.folder import ConfigurationFolder
 from fleetwarden.app.config.discover import Discovered
 from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.app.settings import load_settings
-from fleetwarden.domain.policy import engine as policies
+from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.substrates import Discovery
 from fleetwarden.testing import FakeClock
@@ -44,7 +42,7 @@ def test_its_settings_load_and_act_on_processes_in_a_data_folder_of_their_own(sh
 
 def test_its_policy_is_the_built_in_one_with_a_rule_for_every_kind_of_change(shell: Shell) -> None:
     shell("init")
-    written, shipped = loaded(shell.folder / "fleet").current().policy, policies.SHIPPED
+    written, shipped = loaded(shell.folder / "fleet").current().policy, SHIPPED
     told = [(one.kind, one.target, one.tier, one.rate_limit, one.blast_radius, one.window) for one in written.rules]
     assert told.pop() == ("*_service", "*", shipped.defaults.tier, None, None, None)
     assert told == [

@@ -1,7 +1,5 @@
 """A long export says how far it is, and one that fails leaves no file."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

@@ -1,7 +1,5 @@
 """`notify check` on a terminal: what is wrong, where, and who would be told what."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

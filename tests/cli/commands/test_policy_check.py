@@ -1,7 +1,5 @@
 """`policy check`: findings as FILE:LINE, by the rules by which a plane would take the file."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

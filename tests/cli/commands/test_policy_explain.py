@@ -1,7 +1,5 @@
 """`policy explain` and `policy test`: which rule decides and why, and a policy held against what is expected of it."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`signals check` reads all pages, or one that is asked for, and says by its exit whether every signal answers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """How `up` prepares its process before anything of the plane runs."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

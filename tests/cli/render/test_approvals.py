@@ -1,7 +1,5 @@
 """An approval tells what would change, for whom it waits and until when, and how to answer it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

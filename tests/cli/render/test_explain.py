@@ -1,7 +1,5 @@
 """`explain`: what is, what is wanted, by which rule and numbers it was decided, and what would change the answer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What `explain` says of load: a missing sample is never shown as a count, and counts agree with their words."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

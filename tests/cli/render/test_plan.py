@@ -1,7 +1,5 @@
 """Overrides, the plan and a history in lines that a person can act on."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.cli.render.plan import override_words, show_history, show_overrides, show_plan

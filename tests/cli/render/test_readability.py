@@ -1,7 +1,5 @@
 """Screens say a thing whole, and once."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.cli.render.approvals import changes

@@ -1,7 +1,5 @@
 """Lists have one row an item in plain words; a record is shown whole."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

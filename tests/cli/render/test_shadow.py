@@ -1,7 +1,5 @@
 """Shadow reports in lines that a person can judge a move by."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fleetwarden.cli.render.shadow import show_report, show_reports

@@ -1,7 +1,5 @@
 """`status`: the first line says what is on, off, frozen and dry run; a row says why nothing happens now."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.cli.render.status import first_line, pid_of, show_one, show_status

@@ -1,7 +1,5 @@
 """The first screen of a plane: a tick only for what was seen ready, and the command that helps for everything else."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The scaling contract applies to manual requests as it does to autoscaling: quota, pool and window."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse

@@ -1,7 +1,5 @@
 """A request must be allowed under every kind that it implies."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse

@@ -1,7 +1,5 @@
 """Drift is detected, notified once, held, and reverted only when that is safe."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 

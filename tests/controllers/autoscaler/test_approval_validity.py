@@ -1,7 +1,5 @@
 """A pending scale approval whose evidence is gone is withdrawn, cannot be granted, and is not requested repeatedly."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Counts at the edges: a service that begins at zero, and bounds that hold whatever was measured."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """An intent whose stored rows disagree is never executed or marked verified, and is reported once."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A scaling decision's evidence can be read back: its query, time and result."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

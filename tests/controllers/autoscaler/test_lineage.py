@@ -1,7 +1,5 @@
 """An intent's lineage has its own records only, and null for those that do not exist yet."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

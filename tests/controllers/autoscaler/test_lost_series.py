@@ -1,7 +1,5 @@
 """A total that falls because some of its series are gone shrinks nothing, and says so; also after a restart."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.controllers.conftest import Bench

@@ -1,7 +1,5 @@
 """Missing replicas are notified once after ten minutes."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.controllers.autoscaler import missing_replicas

@@ -1,7 +1,5 @@
 """Autoscaling alongside other writers, deploys, stops and starts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import msgspec

@@ -1,7 +1,5 @@
 """Autoscaling through intents, on both databases: one writer, one side effect, and a reason for every refusal."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any
@@ -15,7 +13,7 @@ from fleetwarden.app.autoscaling.status import evaluation_view
 from fleetwarden.app.plugins.substrates import BUILT_IN
 from fleetwarden.controllers.admission.gate import AdmissionResult
 from fleetwarden.controllers.autoscaler.controller import CADENCE
-from fleetwarden.controllers.autoscaler.intent_writer import WriteStatus
+from fleetwarden.controllers.autoscaler.intent_batch import WriteStatus
 from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, ScaleCandidate
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.overrides import note_override
@@ -26,7 +24,7 @@ from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.domain.identifiers import SECOND, canonical_json
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
 from fleetwarden.domain.parsing.nodes import located
-from fleetwarden.domain.policy.engine import Policy
+from fleetwarden.domain.policy.document import Policy
 from fleetwarden.domain.registry.parser import read_fleet
 from fleetwarden.domain.signals.model import Aggregation, Definition, SampleFault, SignalKind, SignalScope
 from fleetwarden.domain.specs.scaling import ScalingBlock

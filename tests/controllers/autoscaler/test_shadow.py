@@ -1,7 +1,5 @@
 """Under an external autoscaler, recommendations are recorded, and only when they change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

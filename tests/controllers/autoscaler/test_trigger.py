@@ -1,7 +1,5 @@
 """Queue changes and pushed samples wake the autoscaler between its intervals, on both databases."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.controllers.autoscaler import trigger

@@ -1,7 +1,5 @@
 """Planes of two hosts over one store: the leader proposes, the owning host's executor begins, and nobody else does."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

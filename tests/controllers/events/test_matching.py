@@ -1,7 +1,5 @@
 """An alert finds its workload without a `match`. The label sets are those of kube-prometheus's and cAdvisor's rules."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

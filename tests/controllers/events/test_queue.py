@@ -1,7 +1,5 @@
 """Event ingestion on both databases: atomic bodies, acknowledgement after the commit, fairness and a bounded queue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

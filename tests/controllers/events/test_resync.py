@@ -1,7 +1,5 @@
 """Polling recovers alerts that webhooks lost or truncated. An unreachable source changes nothing."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Two executors on PostgreSQL: ordinary fences overlap, and those that affect another's checks are serialised."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from threading import Barrier, Event, Lock
 from time import monotonic

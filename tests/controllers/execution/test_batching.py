@@ -1,7 +1,5 @@
 """Concurrent commits share a transaction, and each record still succeeds or fails by itself."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event, Semaphore
 

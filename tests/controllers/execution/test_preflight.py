@@ -1,7 +1,5 @@
 """Between a decision and its call: the last check goes by what holds then, and waits where it cannot tell."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

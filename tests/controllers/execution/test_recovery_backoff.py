@@ -1,7 +1,5 @@
 """What only a person can settle is looked at less and less often, and never lost sight of."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Notification delivery on both databases, with targets that accept, refuse or hang."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Evidence captured before an action is stored with the fence, redacted and bounded, and never blocks the action."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.app.auth.identity import Caller, Role

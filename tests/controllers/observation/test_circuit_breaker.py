@@ -1,7 +1,5 @@
 """The circuit breaker and `min_healthy` at the gate, on both databases."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Service state derived from alerts, and the precedence of observers over it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

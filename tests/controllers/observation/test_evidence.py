@@ -1,7 +1,5 @@
 """Which observations count as evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """A pass acts only on healthy evidence, and each service depends only on the components that it needs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """No playbook ends a firing alert in silence."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.adapters.files import yaml_tree

@@ -1,7 +1,5 @@
 """A playbook's remedies: a rollback, a rolling restart and more replicas, each verified by its alert."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

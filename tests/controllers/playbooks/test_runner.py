@@ -1,7 +1,5 @@
 """From an event to a remedy, through the real gate, executor and worker, on both databases."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 from types import SimpleNamespace
@@ -11,7 +9,7 @@ import pytest
 
 from fleetwarden.controllers.approvals import WORK_KIND
 from fleetwarden.controllers.observation.circuit_breaker import FACT
-from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
+from fleetwarden.controllers.playbooks.runner import PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Worker
 from fleetwarden.controllers.state.watch_finish import end_watch
@@ -25,6 +23,7 @@ from fleetwarden.domain.playbooks.model import End, Entry, Playbook, PlaybookEnt
 from fleetwarden.domain.policy.circuit_breaker import Breaker, Storms
 from fleetwarden.domain.policy.document import Options
 from fleetwarden.domain.watches.watch import WatchStatus, WatchVerdict
+from fleetwarden.ports.events import TRIAGE
 from fleetwarden.ports.stores import Page, Tx, WorkDraft, WorkItem
 from fleetwarden.ports.watches import WatchDraft
 from fleetwarden.testing import a_fleet, a_policy, a_service

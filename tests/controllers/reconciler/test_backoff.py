@@ -1,7 +1,5 @@
 """Deferred proposals: failure streaks, dependencies, rejections and unobserved substrates."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Reported exits trigger targeted passes. Simultaneous ones share a pass, and none is lost."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER

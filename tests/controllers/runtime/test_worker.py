@@ -1,7 +1,5 @@
 """Work items are completed, retried with backoff or dead-lettered, and never claimed twice."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.runtime.worker import Step, Worker
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND

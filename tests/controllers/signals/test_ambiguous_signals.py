@@ -1,7 +1,5 @@
 """Two signals that the same samples would answer."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.controllers.signals.paged import answers_of

@@ -1,7 +1,5 @@
 """In-process gauges return value and time together for their services. An unset gauge is no data."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The caps of the signal boundary apply to the responses of a metrics server."""
 
-from __future__ import annotations
-
 import msgspec
 
 from fleetwarden.controllers.signals.queried import QueriedSamples

@@ -1,7 +1,5 @@
 """Samples are read in bounded pages, tied to the query's digest and validated. A missing one is never zero."""
 
-from __future__ import annotations
-
 import base64
 import json
 import tracemalloc

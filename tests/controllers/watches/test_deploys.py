@@ -1,7 +1,5 @@
 """Deploys and rollbacks through the action protocol: proposal, settlement and version history."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -11,7 +11,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.rollout_state import Halt
-from fleetwarden.domain.rollouts.steps import View
+from fleetwarden.domain.rollouts.views import View
 from tests.histories.protocol.stepped_site import POLICY, CoarseClock, SteppedSite
 from tests.histories.protocol.stepped_substrate import Behaviour, SteppedSubstrate
 

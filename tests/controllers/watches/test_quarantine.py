@@ -1,7 +1,5 @@
 """A version that does not start, or fails again after a repair, is quarantined and rolled back under policy."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """A restore ends all pending requests, so a watch must request its rollback again."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.maintenance.epochs import begin_restored, release
 from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.lifecycles import ApprovalState

@@ -1,7 +1,5 @@
 """The watch after an automatic scale-up: when its failure causes a scale-back."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Watches through the action protocol: start, probes, verdict and follow-up."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.controllers.admission.gate import AdmissionResult

@@ -1,7 +1,5 @@
 """When a pending scale approval is withdrawn, and when its grant is valid."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -10,8 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity, Says, Want, closed, heard, unfit
-from fleetwarden.domain.fleet import DesiredState, Mode, ScalingBlock
+from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.testing import a_service
 
 ASKED = 1_800_000_000 * SECOND

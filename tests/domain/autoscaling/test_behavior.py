@@ -1,7 +1,5 @@
 """`behavior:` as HPA has it: rates over periods, windows, tolerance; percents exact."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Columns against a slow, obvious model of one service, and against each other: no row disturbs another."""
 
-from __future__ import annotations
-
 import math
 from fractions import Fraction
 from typing import Any
@@ -12,7 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fleetwarden.domain.autoscaling.parser import read_block
-from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, ceil_exact, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.columns import Seen, Words, ceil_exact, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import GRAIN
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.parsing.nodes import located

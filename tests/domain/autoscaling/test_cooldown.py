@@ -1,7 +1,5 @@
 """The pause after a change: its edges, and what is unknown."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -3,8 +3,6 @@
 Quick: 20,000 evaluated service-ticks.  With FLEETWARDEN_TEST_DEPTH=full it is a million.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

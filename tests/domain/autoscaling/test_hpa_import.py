@@ -1,7 +1,5 @@
 """A HorizontalPodAutoscaler moves over: what is printed is accepted, means the same, and leaves nothing out unsaid."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Fewer series than before are a loss until shown otherwise."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.autoscaling.tracking.state import SeriesWatch

@@ -1,7 +1,5 @@
 """The `scaling:` block: valid as a whole or not used at all, and never a reason to scale by surprise."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 
@@ -10,8 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.domain.autoscaling.parser import controller_mode, read_block
-from fleetwarden.domain.fleet import ScalingBlock, ScalingError
+from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.parsing.nodes import located
+from fleetwarden.domain.specs.scaling import ScalingBlock
 
 VALID: dict[str, Any] = {"max": 3, "signal": "cpu", "target": 50}
 

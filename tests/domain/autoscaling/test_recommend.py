@@ -1,7 +1,5 @@
 """The public evaluation of one block: the equation to the integer, and each limit at its edge."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

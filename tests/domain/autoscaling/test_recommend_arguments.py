@@ -1,7 +1,5 @@
 """`recommend` with what callers really hand in: NumPy's numbers, iterators, and things of the wrong shape."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,11 +1,9 @@
 """Comparison of recommendations with an external autoscaler's counts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.domain.autoscaling.shadow import JUDGED, UNSEEN, ShadowRun, compare
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.identifiers import SECOND
 
 HOUR = 3600

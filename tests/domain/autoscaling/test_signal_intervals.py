@@ -1,13 +1,12 @@
 """Signals with different intervals, and gaps in stabilisation windows, in both implementations."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
 
 from fleetwarden.domain.autoscaling.parser import read_block
-from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.columns import Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.scalar import ScalarTracker, TickInput
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.identifiers import SECOND

@@ -1,7 +1,5 @@
 """The joint rules of the scaling contract, each broken alone."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

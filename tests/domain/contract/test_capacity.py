@@ -1,7 +1,5 @@
 """Capacity checks: the boundary of each limit, and the units that it blocks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The lifecycle records of one revision, and what makes them no chain."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """What fleet.yml says about the scaling contract, and what is generated where it says nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse

@@ -3,8 +3,6 @@
 A change that breaks one of these files needs a new schema_version, not a new file in its place.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Bodies as monitoring systems send them, for tests: builders with sane defaults."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

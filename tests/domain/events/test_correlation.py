@@ -1,7 +1,5 @@
 """Alert state under duplicated, reordered and lost events."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

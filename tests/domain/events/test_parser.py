@@ -1,7 +1,5 @@
 """events.yml: used as a whole or not at all, every problem with its line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

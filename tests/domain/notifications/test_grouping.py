@@ -1,7 +1,5 @@
 """Grouping of notices into messages, and their due times."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """notify.yml: valid input, errors and their lines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

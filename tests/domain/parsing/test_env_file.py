@@ -1,7 +1,5 @@
 """The `.env` file: the part that every reader of such files reads alike, and refusals for the rest."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Playbook selection and step order."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

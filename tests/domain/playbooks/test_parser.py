@@ -1,7 +1,5 @@
 """playbooks.yml: valid input and error messages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A list-backed budget ledger, and helpers for policy tests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -11,7 +9,9 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, instant
 from fleetwarden.domain.policy.budgets import Use
-from fleetwarden.domain.policy.engine import Policy, Ruling, Situation, decide, read_policy
+from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.engine import Ruling, Situation, decide
+from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.policy.rules import Rule
 
 NOW: Micros = instant(datetime(2026, 12, 2, 12, 0, tzinfo=UTC))  # a Wednesday, noon

@@ -1,7 +1,5 @@
 """Required approvers: rules are combined, owners are filled in, and the requirement never weakens."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Budgets are counted from the ledger over a window that ends now and is open at its start."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from unittest.mock import patch
 

@@ -1,12 +1,9 @@
 """The policy that ships is one and the same as constant, as file and as records."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.policy.document import SHIPPED_TEXT
-from fleetwarden.domain.policy.engine import SHIPPED
+from fleetwarden.domain.policy.document import SHIPPED, SHIPPED_TEXT
 from tests.domain.policy.ledgers import policy_of
 
 

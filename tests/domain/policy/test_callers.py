@@ -12,9 +12,10 @@ from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.globs import Glob, escape_name
 from fleetwarden.domain.policy.approvers import Approvers, describe_approvers, needed_for
-from fleetwarden.domain.policy.engine import Situation, decide, read_override, read_policy
+from fleetwarden.domain.policy.engine import Situation, decide
 from fleetwarden.domain.policy.explain import explain
 from fleetwarden.domain.policy.inputs import Rows, micros_of, request_of
+from fleetwarden.domain.policy.parser import read_override, read_policy
 
 NOW = "2026-12-02T12:00:00Z"
 ASKS = 'caller: bot, kind: "*", target: "*", tier: approval_required'

@@ -1,7 +1,5 @@
 """The circuit breaker: which services count as unhealthy, its threshold, and when it closes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """The decision: its checks in their order, what each says, and that it fails closed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
@@ -9,7 +7,8 @@ import pytest
 from fleetwarden.domain.actions import Verdict
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND, rfc3339
-from fleetwarden.domain.policy.engine import SHIPPED, Situation, decide, refuse
+from fleetwarden.domain.policy.document import SHIPPED
+from fleetwarden.domain.policy.engine import Situation, decide, refuse
 from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
 from tests.domain.policy.ledgers import NOW, BrokenLedger, UseList, asking, policy_of, ruling

@@ -4,8 +4,6 @@ The model shares no code with the product: it reads the policy as the plain mapp
 every rule, and counts every use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from math import prod
@@ -15,7 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.domain.parsing.nodes import located
-from fleetwarden.domain.policy.engine import Policy, Ruling, Situation, decide, read_override, read_policy
+from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.engine import Ruling, Situation, decide
+from fleetwarden.domain.policy.parser import read_override, read_policy
 from tests.domain.policy.ledgers import NOW, UseList, asking
 
 TIERS = ["auto", "auto_notify", "approval_required", "forbidden"]

@@ -1,14 +1,13 @@
 """Warnings for valid rules that are probably mistakes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest
 
-from fleetwarden.domain.fleet import Fleet, ScalingBlock, Service
-from fleetwarden.domain.policy.engine import SHIPPED
+from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from tests.domain.policy.ledgers import policy_of
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from fleetwarden.domain.fleet import Fleet, Service
-from fleetwarden.domain.policy.engine import read_override
 from fleetwarden.domain.policy.overlaps import overlap_warnings, override_warnings
+from fleetwarden.domain.policy.parser import read_override
 from tests.domain.policy.ledgers import policy_of
 
 FLEET = Fleet(services={"db": Service(name="db", group="prod"), "web": Service(name="web", group="shop")})

@@ -1,7 +1,5 @@
 """A policy file is taken whole or rejected whole, and every refusal names file, line and reason."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import date
 from typing import Any

@@ -1,7 +1,5 @@
 """Which rule decides: source before specificity, specificity in its fixed order, the stricter at a tie."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

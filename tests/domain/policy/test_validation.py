@@ -1,7 +1,5 @@
 """A malformed request is refused before any rule applies, with the expected form."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

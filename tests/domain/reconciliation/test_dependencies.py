@@ -1,7 +1,5 @@
 """`depends_on:`: unknown names, cycles and waiting."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

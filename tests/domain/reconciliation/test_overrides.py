@@ -1,11 +1,9 @@
 """Overrides layered over the files, and drift detection."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import DesiredState, Presence, ScalingBlock, ServiceStatus
+from fleetwarden.domain.fleet import DesiredState, Presence, ServiceStatus
 from fleetwarden.domain.reconciliation.overrides import (
     Baseline,
     Change,
@@ -20,6 +18,7 @@ from fleetwarden.domain.reconciliation.overrides import (
     left_by,
 )
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, still_needed
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.testing import a_request, a_service, an_observation
 
 WEB = a_service("web", replicas=2, version="1", source="fleet.yml:3")

@@ -1,7 +1,5 @@
 """Planning the next action from desired and observed state."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given
@@ -16,7 +14,6 @@ from fleetwarden.domain.fleet import (
     ObservedService,
     Presence,
     ProcessSpec,
-    ScalingBlock,
     Service,
     ServiceStatus,
 )
@@ -29,6 +26,7 @@ from fleetwarden.domain.reconciliation.planner import (
     still_needed,
     undecidable,
 )
+from fleetwarden.domain.specs.scaling import ScalingBlock
 
 UP, DOWN, STARTING = InstanceStatus.UP, InstanceStatus.DOWN, InstanceStatus.STARTING
 

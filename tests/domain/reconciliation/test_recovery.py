@@ -1,7 +1,5 @@
 """Settling an unknown outcome from evidence."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The registry and its override layer: valid input, and how each error is reported and contained."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Pushed samples are validated before they are stored, with a code for each rejection."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,7 +1,5 @@
 """`signals.yml`: used as a whole or not at all, and every problem is named with its line."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

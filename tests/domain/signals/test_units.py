@@ -1,7 +1,5 @@
 """Percent and fraction mistaken for each other, from what is declared and from what is measured."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The `watch:` block: valid input, errors and their lines."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

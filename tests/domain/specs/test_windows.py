@@ -1,7 +1,5 @@
 """A window is open while the clock on the wall of its zone shows a time inside it, on a day that it opens."""
 
-from __future__ import annotations
-
 from datetime import UTC, date, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 

@@ -1,7 +1,5 @@
 """Play a story in a world, with nobody to help, and return the oracle's findings."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from tests.histories.guarantees.oracle import Oracle

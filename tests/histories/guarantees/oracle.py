@@ -3,8 +3,6 @@
 It imports nothing from the product. Every exemption here is listed in docs/explanation/guarantees.md.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import shlex

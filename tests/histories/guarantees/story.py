@@ -1,7 +1,5 @@
 """The generator: a seed becomes a small fleet, its policy, and timed events. It knows no world and no outcome."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, fields, replace
 from functools import partial

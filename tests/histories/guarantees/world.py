@@ -1,7 +1,5 @@
 """The interface of a world: one story's fleet under a plane, beside a twin of that fleet without one."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -19,7 +19,7 @@ from fleetwarden.app.auth.identity import Caller, local_admin
 from fleetwarden.domain.errors import Conflict, NotFound, Refused
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.parsing.nodes import located
-from fleetwarden.domain.policy.engine import read_policy
+from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.testing import a_fleet, a_service
 from tests.acceptance.http.world import World
 from tests.domain.policy.reference_model import model

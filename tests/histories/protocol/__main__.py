@@ -3,8 +3,6 @@
 With `--until M` all seeds from N to M - 1 are run, and only those that fail are printed.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -5,8 +5,6 @@ Alertmanager. Firing and resolved alerts arrive duplicated, reordered, late, fro
 services. The auditor receives each request and acknowledgement as an event.
 """
 
-from __future__ import annotations
-
 from random import Random
 from threading import Event as Signal
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ events by step, and walks through them once. Rules and constants are restated he
 with the product exposes a bug in one of the two.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Approval invariants: eligibility, one vote per person, rejection and expiry. Votes are recounted from their rows."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ The delay is `first_s` after the first failure and doubles up to five minutes.  
 another kind on the target, resets it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

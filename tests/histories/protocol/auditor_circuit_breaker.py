@@ -1,7 +1,5 @@
 """Circuit breaker invariants: controllers do not act while it is open, and each opening is notified once."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any

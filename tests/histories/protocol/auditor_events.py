@@ -1,7 +1,5 @@
 """Event invariants: an acknowledged alert is stored once, and each playbook step runs once."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping

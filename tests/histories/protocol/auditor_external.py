@@ -1,7 +1,5 @@
 """External action invariants: each is claimed once, under a valid authorisation, and gets one result."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Services never move in a history. A service's host is the declared one, or else 
 authorised for.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Autoscaling invariants: one writer, one revision at a time, valid samples, bounds and cooldowns."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -4,8 +4,6 @@ Despite crashes and rollbacks, exactly the ledger's rows are entered, each with 
 approval's state matches its last event.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from fleetwarden.ledger_verifier import Verifier, of_sqlite

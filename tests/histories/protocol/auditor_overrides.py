@@ -1,7 +1,5 @@
 """Override and drift invariants: no false drift, held drift is not reverted, and overrides are obeyed."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 At the end the offline verifier recomputes every digest and root, and each row is compared with its trace.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Version invariants: a failed version is quarantined and not started, and a verified one is restored."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Mapping

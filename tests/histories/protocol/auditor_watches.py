@@ -1,7 +1,5 @@
 """Watch invariants: each change gets a watch with its own window, and verdicts rest on real observations."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Silence the product's log during histories, which keep their own journal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -4,8 +4,6 @@ They use their own random stream. A broken version exits at start; a frail one c
 Operators fix versions and clear quarantines, in either order.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ External actors scale and stop services, set and clear overrides, and resolve he
 change of the substrate as an event.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ Opening a store and preparing its statements costs as much as a short history, s
 in between. Its in-memory state (the time) is reset too.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import shutil

@@ -4,8 +4,6 @@ They use their own random stream. They claim twice, die between claim and result
 no results, and sometimes act before requesting. The auditor receives each response and each real action.
 """
 
-from __future__ import annotations
-
 from random import Random
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any

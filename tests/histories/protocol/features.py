@@ -3,8 +3,6 @@
 This module assigns them to seeds and adapts the plan. A planted fault gets only those that it needs.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -5,8 +5,6 @@ approvals; a clock that was set back stays so. The fleet must then converge, wit
 suffices.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import gc
 from collections.abc import Iterable, Iterator, Mapping
@@ -22,7 +20,7 @@ from fleetwarden.domain.actions import Kind, Tier
 from fleetwarden.domain.fleet import DesiredState, Mode, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
-from fleetwarden.domain.policy.engine import Policy
+from fleetwarden.domain.policy.document import Policy
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.stores import Page, Tx

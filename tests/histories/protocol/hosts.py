@@ -4,8 +4,6 @@ The history has one substrate for all processes, and this module tracks each ser
 service appears never started, as it does to the real observer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """The ordered log of a history, used by the auditor, for replays and for the determinism digest."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import deque
 from typing import Any

@@ -4,8 +4,6 @@ It uses its own random stream. The auditor receives every batch of samples as an
 purpose, so that accepting one causes a scale-down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ Each act is a thread of the plane that it calls, and dies with it. Refusals are 
 substrate's true state, and are otherwise careless.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING

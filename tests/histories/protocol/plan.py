@@ -1,7 +1,5 @@
 """The parameters drawn from a seed: fleet, policy, substrate behaviour and fault rates."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
 from typing import Any

@@ -4,8 +4,6 @@ The scheduler may switch threads before and after a transaction, never inside it
 only their commits remain.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from threading import Event

@@ -4,8 +4,6 @@ A fault replaces a function or alters a transaction's view; the product has no h
 one hazard, both are disabled. `bias` only makes the conditions that the fault needs likelier.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar

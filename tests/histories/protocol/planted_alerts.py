@@ -1,7 +1,5 @@
 """Planted faults for alerts, playbooks and the circuit breaker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING, Any, ClassVar

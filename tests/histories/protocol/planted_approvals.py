@@ -1,7 +1,5 @@
 """Planted faults for votes, rejection and expiry."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar

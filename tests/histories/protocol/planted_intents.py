@@ -1,7 +1,5 @@
 """Planted faults for autoscaling. Where two safeguards cover one hazard, both are disabled."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

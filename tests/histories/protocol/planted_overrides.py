@@ -1,7 +1,5 @@
 """Planted faults for overrides and drift."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Planted faults for the sealed ledger. They show only at the end, when all seals are verified."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 

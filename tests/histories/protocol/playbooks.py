@@ -1,16 +1,14 @@
 """A simulated plane's event ingestion and playbooks, wired as in the product."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from fleetwarden.controllers.events.matching import EventMatcher
 from fleetwarden.controllers.events.queue import IngestQueue
-from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
+from fleetwarden.controllers.playbooks.runner import PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Handler
-from fleetwarden.ports.events import Receipt
+from fleetwarden.ports.events import TRIAGE, Receipt
 from fleetwarden.ports.stores import Tx
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """The report of a failing history: seed, violations, last steps and the command to replay it."""
 
-from __future__ import annotations
-
 import structlog
 
 from tests.histories.protocol.history import Verdict

@@ -4,8 +4,6 @@ At each preemption point of a rollout's turn, the plane may be killed or stall u
 passes may run, and an operator may act. The invariants are checked against the substrate's true state.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 import tempfile

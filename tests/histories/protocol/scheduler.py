@@ -5,8 +5,6 @@ over directly, so each step costs one context switch and a history repeats exact
 each step, and jumps when all threads wait.
 """
 
-from __future__ import annotations
-
 import os
 import traceback
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A whole plane on real files and a real store, whose rollouts run on a stepped substrate and the injected clock."""
 
-from __future__ import annotations
-
 import json
 from functools import cached_property
 from unittest.mock import patch

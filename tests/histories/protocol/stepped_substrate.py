@@ -1,7 +1,5 @@
 """An in-memory substrate whose replicas are replaced in steps, like processes or, with `creates`, like containers."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from dataclasses import dataclass

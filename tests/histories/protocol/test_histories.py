@@ -4,8 +4,6 @@
 FLEETWARDEN_HISTORIES sets another number.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -4,8 +4,6 @@ They are separate from the main histories because they touch no service. The aud
 messages that targets received.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator

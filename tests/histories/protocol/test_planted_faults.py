@@ -3,8 +3,6 @@
 `-rP` prints the seed that caught it. The bound leaves room for histories to change.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.histories.protocol.__main__ import ALL

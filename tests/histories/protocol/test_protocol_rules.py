@@ -1,7 +1,5 @@
 """Each rule of the action protocol has a planted fault, as docs/development/testing.md says."""
 
-from __future__ import annotations
-
 from tests.histories.protocol.__main__ import ALL
 
 FAULTS_BY_RULE = {

@@ -1,7 +1,5 @@
 """A seed gives the same history when repeated, after other seeds and in another process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

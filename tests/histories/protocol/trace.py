@@ -3,8 +3,6 @@
 The auditor's input thus depends on no product code. A fact written at the end of each transaction gives its step.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ They use their own random stream. They vote twice, on their own requests, for th
 after expiry. The auditor receives each response.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """A simulated plane's watches, wired as in the product."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter

@@ -1,7 +1,5 @@
 """Populated stores on both databases, for backup, restore and copy tests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path

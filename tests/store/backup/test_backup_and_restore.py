@@ -1,7 +1,5 @@
 """Backups and restores between both databases lose nothing and repeat no action."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import stat

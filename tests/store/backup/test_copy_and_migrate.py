@@ -1,7 +1,5 @@
 """Copying a store to PostgreSQL with row comparison, and migrating from the last released schema."""
 
-from __future__ import annotations
-
 import sqlite3
 
 import psycopg

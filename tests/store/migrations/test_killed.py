@@ -1,7 +1,5 @@
 """SIGKILL during a migration leaves the store unchanged and the backup complete, and the next start succeeds."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import sys

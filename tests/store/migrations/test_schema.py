@@ -1,7 +1,5 @@
 """Opening fresh, migrated, older, newer and foreign databases."""
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import sys
@@ -19,7 +17,8 @@ from alembic.script import ScriptDirectory
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.store import migrate as store_migrate
 from fleetwarden.store import schema
-from fleetwarden.store.factory import lock_holder, open_store
+from fleetwarden.store.factory import open_store
+from fleetwarden.store.sqlite.lock import lock_holder
 from fleetwarden.testing.system import FakeClock
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -1,7 +1,5 @@
 """Votes cast before the votes table existed still count after the migration."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 

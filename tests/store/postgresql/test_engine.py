@@ -1,7 +1,5 @@
 """The PostgreSQL engine: lost connections, serialisation conflicts and timeouts."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Pool allocations of elastic units, on both databases."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.errors import Refused

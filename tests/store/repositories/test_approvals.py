@@ -1,7 +1,5 @@
 """Approval invariants that the store enforces for every caller."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """A query for many targets or keys returns what the single queries return."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.lifecycles import OutboxState
 from tests.store.records import carried_out, decide, file_approval, prepare, request, start
 

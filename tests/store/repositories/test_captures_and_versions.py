@@ -1,7 +1,5 @@
 """Evidence by action and the versions that ran, on both databases."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.errors import Refused

@@ -1,7 +1,5 @@
 """The last successful scale of a service, as used for cooldowns, on both databases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fleetwarden.domain.actions import ExecutionState

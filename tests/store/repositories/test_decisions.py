@@ -1,7 +1,5 @@
 """The ledger of decisions, and the budgets that are counted from it."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.actions import Verdict

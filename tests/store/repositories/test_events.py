@@ -1,7 +1,5 @@
 """Events are deduplicated, correlated by alert and queued for remediation, on both databases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The ledger of executions: derived from the outbox, and rebuilt from it where a row is missing."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

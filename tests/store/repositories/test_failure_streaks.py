@@ -1,7 +1,5 @@
 """Streaks of consecutive failures, derived from the ledger on both databases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

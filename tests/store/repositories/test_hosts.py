@@ -1,7 +1,5 @@
 """Several planes on one store: service placement, published observations and a gap-free journal feed."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

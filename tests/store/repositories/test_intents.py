@@ -1,7 +1,5 @@
 """Scale intents: optimistic revisions and legal state transitions, on both databases."""
 
-from __future__ import annotations
-
 from itertools import product
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Leases: one holder at a time, and tokens that only grow."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The sealed ledger: entries, seal ranges and concurrent sealers, on both databases."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import threading

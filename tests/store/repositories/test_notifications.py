@@ -1,7 +1,5 @@
 """Notification messages and blocked repairs, on both databases."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import msgspec

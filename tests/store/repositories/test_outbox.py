@@ -1,7 +1,5 @@
 """The outbox: one row per side effect, whose state alone decides whether the call may be made."""
 
-from __future__ import annotations
-
 import itertools
 
 import msgspec

@@ -1,7 +1,5 @@
 """Service overrides, drift records and drift baselines, on both databases."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.errors import Conflict, IllegalMove, NotFound

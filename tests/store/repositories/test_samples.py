@@ -1,7 +1,5 @@
 """Pushed samples: batches are atomic and sequences only increase, on both databases."""
 
-from __future__ import annotations
-
 from itertools import count
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs of shadow evaluations: numbered per service, at most one open, and pruned by age and count."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Freezes, overrides, tokens, the journal, reports and facts."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused

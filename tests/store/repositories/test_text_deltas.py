@@ -8,9 +8,10 @@ from hypothesis import strategies as st
 
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.ledger_verifier import of_sqlite
-from fleetwarden.store.factory import open_store, sqlite_path
+from fleetwarden.store.factory import open_store
 from fleetwarden.store.repositories.audit import config_snapshots
 from fleetwarden.store.repositories.audit.text_deltas import applied, delta_of
+from fleetwarden.store.urls import sqlite_path
 from fleetwarden.testing import FakeClock
 
 TEXTS = st.text('ab,\n"☃😀', max_size=40)

@@ -1,7 +1,5 @@
 """Random sequences of votes, compared with an independent reference model."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """A failed watch's follow-up is pending until recorded, and can be reopened."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

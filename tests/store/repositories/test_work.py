@@ -1,7 +1,5 @@
 """Work items: lease, token, attempts, backoff, dead letter."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.errors import Fenced, IllegalMove, NotFound

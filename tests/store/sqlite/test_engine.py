@@ -1,7 +1,5 @@
 """The SQLite engine: group commit, disk failures, monotonic store time and the write-ahead log."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A SQLite file is locked by one process, and the lock identifies its holder."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
@@ -13,8 +11,10 @@ from pathlib import Path
 import pytest
 
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.store.factory import lock_holder, open_store, sqlite_path
+from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite import lock as sqlite_lock
+from fleetwarden.store.sqlite.lock import lock_holder
+from fleetwarden.store.urls import sqlite_path
 from fleetwarden.testing.system import FakeClock
 
 ROOT = Path(__file__).resolve().parents[3]

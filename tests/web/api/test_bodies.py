@@ -1,7 +1,5 @@
 """Reading bodies: what JSON says comes out as it is, and whatever is not JSON comes out as one kind of refusal."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

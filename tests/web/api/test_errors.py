@@ -1,7 +1,5 @@
 """The table of refusals: every error has its status, and no answer tells more than it should."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

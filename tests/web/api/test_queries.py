@@ -1,7 +1,5 @@
 """Reading query strings: a page, or a refusal that names the parameter."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, timezone
 from urllib.parse import quote, urlencode
 

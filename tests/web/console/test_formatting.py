@@ -1,7 +1,5 @@
 """Plain words: what people read instead of states and kinds."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

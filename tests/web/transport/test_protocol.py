@@ -1,7 +1,5 @@
 """What is written in one turn of the loop goes out together, in order, and never later than the next turn."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

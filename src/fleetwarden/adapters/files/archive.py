@@ -1,7 +1,5 @@
 """Writes sealed ledger ranges to compressed files. `fleetwarden.ledger_verifier` reads them."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 from collections.abc import Iterable
@@ -13,8 +11,6 @@ from fleetwarden.domain.identifiers import canonical_json
 from fleetwarden.domain.ledger import FORMAT, Seal
 from fleetwarden.ledger_verifier import archive_name
 from fleetwarden.ports.ledger import LedgerItem
-
-__all__ = ["ArchiveFolder"]
 
 
 class ArchiveFolder:

@@ -5,8 +5,6 @@
 A plane runs this as a program, so that it does not keep the cryptography library in memory.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import sys
 from collections.abc import Collection
@@ -22,8 +20,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from fleetwarden._fsync import atomic_write
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["ensure_certificate"]
 
 LIFETIME = timedelta(days=825)  # the longest that Apple's systems accept
 RENEWED_BEFORE = timedelta(days=90)

@@ -5,8 +5,6 @@ of someone who tampers with the store. A partial line left by a crash was never 
 next write.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import os
@@ -20,8 +18,6 @@ from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 from fleetwarden.domain.identifiers import Micros, canonical_json
 from fleetwarden.domain.ledger import Seal
 from fleetwarden.ports.ledger import Checkpoint
-
-__all__ = ["CHECKPOINTS_FILE", "KEY_FILE", "CheckpointFile"]
 
 log = structlog.get_logger(__name__)
 CHECKPOINTS_FILE, KEY_FILE = "ledger-checkpoints.jsonl", "ledger.key"

@@ -4,8 +4,6 @@ A read counts only if the file is unchanged before and after, which rules out to
 since others can block indefinitely. Missing, unreadable and empty files are distinguished.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path
@@ -16,8 +14,6 @@ from fleetwarden.adapters.files import yaml_tree
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.parsing.nodes import Node
-
-__all__ = ["Document", "YamlPath", "find_yaml", "read_document", "read_tree"]
 
 TRIES_MAX = 5
 

@@ -6,8 +6,6 @@ which nothing is reconciled.  An override file that disappears is kept for a gra
 configuration but is not read is reported.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Mapping, Sequence
@@ -28,8 +26,6 @@ from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.system import Clock
-
-__all__ = ["FREEZE", "ConfigurationFolder"]
 
 POLICY, FREEZE = "policy.yml", "FREEZE"
 BESIDES = ("events.yml", "notify.yml", "playbooks.yml", "signals.yml", "sso.yml")  # loaded separately

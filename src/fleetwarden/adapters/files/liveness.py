@@ -4,16 +4,12 @@ Each plane locks a file that names it. The kernel releases the lock however the 
 across reboots and pid namespaces. A missing or unreadable file proves nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-
-__all__ = ["LivenessLock"]
 
 _HOLDER_BYTES_MAX = 1024
 

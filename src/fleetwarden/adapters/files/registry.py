@@ -1,7 +1,5 @@
 """Reads the registry together with the files that it refers to."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.parsing.env_file import parse_env
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
 from fleetwarden.domain.registry.substrates import SubstrateParser
-
-__all__ = ["OVERRIDE", "REGISTRY", "EnvFiles", "load_fleet"]
 
 REGISTRY, OVERRIDE = "fleet.yml", "desired-state.yml"
 

@@ -1,7 +1,5 @@
 """Optional configuration files that are reloaded when they change.  An invalid edit keeps the last good content."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable
@@ -20,18 +18,6 @@ from fleetwarden.domain.notifications.parser import NotifyDocument, read_notify_
 from fleetwarden.domain.playbooks.model import PlaybookEntry
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file, without_a_file
-
-__all__ = [
-    "EVENTS",
-    "NOTIFY",
-    "PLAYBOOKS",
-    "SIGNALS",
-    "EventsFile",
-    "NotifyFile",
-    "PlaybooksFile",
-    "ReloadingFile",
-    "SignalsFile",
-]
 
 EVENTS, NOTIFY, PLAYBOOKS, SIGNALS = "events.yml", "notify.yml", "playbooks.yml", "signals.yml"
 LAST_GOOD = "the last good one stays in force"

@@ -6,8 +6,6 @@ module uses only its event stream (from libyaml if available) and builds the tre
 rejected, and no partial tree is returned. Duplicate keys are kept so that the domain layer can report both.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, NoReturn
@@ -29,8 +27,6 @@ from yaml.events import (
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
-
-__all__ = ["ALIASED_NODES_MAX", "DEPTH_MAX", "FILE_BYTES_MAX", "decode", "encoding_problem", "parse", "resolve"]
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 DEPTH_MAX = 64  # nesting depth, with aliases expanded

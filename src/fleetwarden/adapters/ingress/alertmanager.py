@@ -4,8 +4,6 @@ Each alert becomes one event, using its own labels and not the group's. An end t
 expiry. Older releases send no fingerprint, so one is derived from the labels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -22,8 +20,6 @@ from fleetwarden.adapters.ingress.sanitize import (
 )
 from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of, stated_class
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
-
-__all__ = ["SOURCE", "SUBJECTS", "event_of", "is_envelope", "read"]
 
 SOURCE: Final = "alertmanager"
 _NOTHING: Mapping[str, Any] = {}

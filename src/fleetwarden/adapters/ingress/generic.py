@@ -4,8 +4,6 @@ A mapping gives a dotted path (`data.host.name`, `items.0.id`) per event field. 
 missing status is unknown, which makes the event a note.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -31,8 +29,6 @@ from fleetwarden.domain.events.classification import (
 )
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
 from fleetwarden.domain.parsing.dotted_paths import value_at
-
-__all__ = ["FIELDS", "SOURCE", "read"]
 
 SOURCE: Final = "generic"
 FIELDS: Final[Mapping[str, tuple[str, ...]]] = {

@@ -4,19 +4,15 @@ Unified alerting extends the Alertmanager format and yields one event per alert.
 a time or series. No-data and data source errors are not outages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
 
 from fleetwarden.adapters.ingress import alertmanager
-from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text, labels_of, one_line
+from fleetwarden.adapters.ingress.sanitize import SUBJECTS, clean, fingerprint, first_text, labels_of, one_line
 from fleetwarden.domain.events.classification import class_of, is_no_data, is_test, severity_of
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
-
-__all__ = ["SOURCE", "is_legacy", "is_unified", "read_legacy", "read_unified"]
 
 SOURCE: Final = "grafana"
 _OF_ALERTS = ("silenceURL", "dashboardURL", "panelURL", "valueString")
@@ -91,7 +87,7 @@ def read_legacy(body: Mapping[str, Any]) -> list[FleetEvent]:
             severity=severity,
             status={"alerting": "firing", "ok": "resolved"}.get(state, clean(state, 64)),
             phase=phase,
-            subject=next((labels[key] for key in alertmanager.SUBJECTS if labels.get(key)), "unknown"),
+            subject=next((labels[key] for key in SUBJECTS if labels.get(key)), "unknown"),
             fingerprint=fingerprint(None, "rule", body.get("orgId"), body.get("ruleId"), name),
             class_=class_,
             labels=labels,

@@ -4,15 +4,11 @@ Decoding and sanitising cost time and memory per JSON value, and a few megabytes
 therefore counted in the raw bytes, before decoding.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import accumulate
 from typing import Final, NamedTuple
 
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["Shape", "require_within", "shape_of"]
 
 VALUES_BASE: Final = 50_000  # per body
 VALUES_PER_ALERT: Final = 140  # 64 labels, 64 annotations and the alert's own fields

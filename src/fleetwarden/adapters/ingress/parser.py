@@ -4,8 +4,6 @@ The sender is detected from the content, and from the source name only if that i
 skipped and reported, so that it does not lose its batch.  Errors never quote the body.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -19,8 +17,6 @@ from fleetwarden.adapters.ingress.sanitize import DEPTH_MAX
 from fleetwarden.domain.errors import FleetError, Misconfigured, Refused
 from fleetwarden.domain.events.classification import source_of
 from fleetwarden.domain.events.model import FORMAT_LABEL, FleetEvent
-
-__all__ = ["EVENTS_MAX", "KINDS", "UnreadableEvents", "read_events"]
 
 EVENTS_MAX: Final = 10_000
 EVENT_BYTES_MAX: Final = 64 * 1024

@@ -4,8 +4,6 @@ Responses go through the webhook parsers and are limited in time and size. Redir
 cannot leak. An invalid response is an error, never an empty result.
 """
 
-from __future__ import annotations
-
 import base64
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -22,8 +20,6 @@ from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.events.model import FleetEvent, Phase
 from fleetwarden.domain.events.parser import EventsDocument, EventSource, Polling
 from fleetwarden.ports.alert_sources import Standing
-
-__all__ = ["PolledSources"]
 
 TIMEOUT_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024

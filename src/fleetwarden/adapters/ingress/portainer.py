@@ -1,14 +1,10 @@
 """Parser for Portainer alerts, which use the Alertmanager format and are identified by name or configured source."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 
 from fleetwarden.adapters.ingress import alertmanager
 from fleetwarden.domain.events.model import FleetEvent
-
-__all__ = ["SOURCE", "is_portainer", "read"]
 
 SOURCE: Final = "portainer"
 _SAYING = ("externalURL", "receiver", "generatorURL")

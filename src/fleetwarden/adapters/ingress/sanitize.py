@@ -3,8 +3,6 @@
 Documented types are not trusted. Non-text values are dropped or rendered as JSON, and no value causes an exception.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping
@@ -20,21 +18,6 @@ from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.domain.redaction import MASK, redact
 from fleetwarden.domain.secret_values import names_secret
 from fleetwarden.domain.wall_time import from_wall
-
-__all__ = [
-    "FINGERPRINT_MAX",
-    "SUBJECTS",
-    "clean",
-    "fingerprint",
-    "first_text",
-    "is_mapping",
-    "json_text",
-    "labels_of",
-    "names_alert",
-    "one_line",
-    "reported_time",
-    "without_secrets",
-]
 
 FINGERPRINT_MAX: Final = 128
 LABELS_MAX: Final = 64

@@ -4,8 +4,6 @@ Two keys can be valid at once, for rotation. Key files are read for every reques
 matches nothing. All keys are always tried, and none appears in a message.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Mapping
@@ -14,8 +12,6 @@ from typing import Final
 
 from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["signature_problem"]
 
 KEY_BYTES_MAX: Final = 4096
 AGE_MAX: Final[Micros] = 300 * SECOND  # maximum skew of a signed timestamp

@@ -5,8 +5,6 @@ notices have no heartbeat or monitor and are read as plain text. Only a monitor'
 may contain passwords.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final
@@ -14,8 +12,6 @@ from typing import Any, Final
 from fleetwarden.adapters.ingress.sanitize import clean, fingerprint, first_text, labels_of, one_line, reported_time
 from fleetwarden.domain.events.classification import pressed
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
-
-__all__ = ["SOURCE", "from_template", "is_heartbeat", "is_notice", "monitor_fingerprint", "read"]
 
 SOURCE: Final = "uptime-kuma"
 _STATES: Final = {"0": "down", "1": "up", "2": "pending", "3": "maintenance"}

@@ -4,8 +4,6 @@ Errors include Apprise's log output with secrets and URLs removed. Apprise is im
 without `notify.yml`.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import logging
@@ -26,8 +24,6 @@ from fleetwarden.domain.notifications.fitting import fit, without_links
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Message, MessageRejected
-
-__all__ = ["AppriseService", "library_problem"]
 
 SAID_MAX = 300  # characters of Apprise log output
 _TYPES: Mapping[str, str] = {"critical": "failure", "error": "failure", "warning": "warning", "info": "info"}

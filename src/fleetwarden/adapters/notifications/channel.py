@@ -4,8 +4,6 @@ Target URLs and signing secrets are read for each message, so that they can be r
 target.
 """
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Callable
@@ -18,8 +16,6 @@ from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.notifications.parser import TARGETS_MAX, Target, is_http
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.system import Notice, Notifier
-
-__all__ = ["TargetChannel", "destination", "is_quiet", "needs_apprise"]
 
 LINE_BYTES_MAX: Final = 4096
 _CHAT_HOSTS: Final = ("hooks.slack.com", "discord.com", "discordapp.com", "chat.googleapis.com", "ntfy.sh")

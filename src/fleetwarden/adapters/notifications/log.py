@@ -4,13 +4,9 @@ The producer of a notice always writes it to the journal first. Notifiers never 
 delivery.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from fleetwarden.ports.system import Notice
-
-__all__ = ["JournalNotifier"]
 
 log = structlog.get_logger(__name__)
 

@@ -4,16 +4,12 @@ A message quotes reasons, names and programs' output. Escaping differs between s
 in few of them. So an invisible character is put into each piece of markup, which every service then shows as text.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 
 from msgspec.structs import replace
 
 from fleetwarden.ports.notices import Message
-
-__all__ = ["renders_markup", "without_markup"]
 
 _ZERO_WIDTH_SPACE = "\u200b"
 _MARKUP = re.compile(

@@ -4,8 +4,6 @@ For PagerDuty, Opsgenie and Jira Service Management, Apprise parses the URL and 
 lack some fields, or cannot close an alert by alias. The other plugins are given the key.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -18,8 +16,6 @@ from fleetwarden.adapters.notifications.posting import post
 from fleetwarden.domain.notifications.fitting import fit
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.ports.notices import Message
-
-__all__ = ["JIRA", "OPSGENIE", "PAGERDUTY", "SENDERS", "is_keyless", "is_pager", "overridden_options", "set_key"]
 
 PAGERDUTY: Final = {
     "us": "https://events.pagerduty.com/v2/enqueue",

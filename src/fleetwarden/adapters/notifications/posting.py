@@ -1,7 +1,5 @@
 """One JSON request to a target. Errors name the target, never its URL."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from typing import Final
@@ -11,8 +9,6 @@ import httpx2
 from fleetwarden.adapters.retry_after import retry_after_s
 from fleetwarden.domain.errors import Misconfigured, Retryable, Throttled
 from fleetwarden.ports.notices import MessageRejected
-
-__all__ = ["REJECTIONS", "post"]
 
 REJECTIONS: Final = (400, 413, 422)  # statuses that blame the message
 TIMEOUT_S: Final = 8.0

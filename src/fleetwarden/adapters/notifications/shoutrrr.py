@@ -4,8 +4,6 @@ A translation keeps its TLS and its recipients, or is refused. Some URLs of ntfy
 libraries, and mean HTTPS to Shoutrrr and HTTP to Apprise. Those keep their scheme, and `tls_choice` decides for them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
@@ -13,8 +11,6 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from fleetwarden.adapters.notifications.tls_choice import DISABLE_TLS, is_private, needs_tls
 from fleetwarden.domain.parsing.spellings import as_boolean
-
-__all__ = ["Translation", "Untranslatable", "translate"]
 
 _SKIP_VERIFY = ("disabletlsverification", "insecureskipverify", "skiptlsverify")
 _STYLES = re.compile(  # dropped without a warning

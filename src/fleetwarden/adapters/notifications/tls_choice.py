@@ -3,15 +3,11 @@
 People write such a scheme for any server, and Apprise would send the message and its credential in clear text.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Mapping
 
 from fleetwarden.domain.parsing.spellings import as_boolean
-
-__all__ = ["DISABLE_TLS", "is_private", "needs_tls"]
 
 DISABLE_TLS = "disabletls"  # the option with which a URL decides by itself
 _LOCAL_NAME = re.compile(r"[^.]+|.+\.(local|lan|internal|localhost|home\.arpa)")

@@ -1,7 +1,5 @@
 """Sends a message's fields as JSON to a plain HTTP URL, signed as the Standard Webhooks specification describes."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import time
@@ -14,8 +12,6 @@ import msgspec
 from fleetwarden.adapters.notifications.posting import post
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.notices import Message
-
-__all__ = ["Webhook", "host_of"]
 
 _PREFIX: Final = "whsec_"
 _KEY_BYTES_MIN: Final = 24

@@ -1,7 +1,5 @@
 """The authorization code flow with PKCE for a confidential client, and the refresh grant."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from base64 import b64encode, urlsafe_b64encode
@@ -12,8 +10,6 @@ from urllib.parse import quote, urlencode, urlsplit
 from fleetwarden.adapters.oidc.issuer import Issuer
 from fleetwarden.domain.oidc import Claims, InvalidToken, ProviderSpec, ProviderUnavailable, SignInRefused
 from fleetwarden.domain.records import Record
-
-__all__ = ["Client", "Grant", "error_code"]
 
 _BASIC, _POST = "client_secret_basic", "client_secret_post"
 

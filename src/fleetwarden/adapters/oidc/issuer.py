@@ -4,8 +4,6 @@ Keys are cached, so verification normally sends no request. An unknown key cause
 asymmetric algorithms are accepted, and only keys from the issuer's `jwks_uri`: a token's own `jwk` or `jku` is ignored.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable
 from contextlib import suppress
@@ -19,8 +17,6 @@ from fleetwarden.adapters.oidc.transport import Transport
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.oidc import Claims, InvalidToken, ProviderUnavailable, url_problem
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Issuer", "claimed_issuer"]
 
 RELOAD_S = 300  # a key that the issuer withdraws is trusted for this long
 RELOAD_GAP_S = 10

@@ -3,8 +3,6 @@
 Redirects are not followed, so credentials reach only the discovered endpoints. Errors never quote a response.
 """
 
-from __future__ import annotations
-
 import ssl
 import threading
 import time
@@ -18,8 +16,6 @@ import msgspec
 from fleetwarden.adapters.tls import accept_older_ca
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.oidc import ProviderUnavailable, is_loopback
-
-__all__ = ["Transport"]
 
 TIMEOUT_S = 5.0
 RESPONSE_BYTES_MAX = 1024 * 1024

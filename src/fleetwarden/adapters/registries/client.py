@@ -1,7 +1,5 @@
 """Tags, digests and image descriptions from any registry."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -20,8 +18,6 @@ from fleetwarden.domain.image_versions import own_labels
 from fleetwarden.domain.images import DIGEST, Reference, printable
 from fleetwarden.domain.updates.model import Image
 from fleetwarden.ports.updates import RegistryError
-
-__all__ = ["RegistryClient"]
 
 TIMEOUT_S = 15.0
 LISTING_S = 120.0

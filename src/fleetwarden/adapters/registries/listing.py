@@ -1,15 +1,11 @@
 """The progress of one repository's tag listing, which can take several polls."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable
 
 from fleetwarden.domain.images import TAG
 from fleetwarden.domain.updates.tags import is_version
-
-__all__ = ["PAGES_MAX", "VERSIONS_MAX", "TagListing"]
 
 PAGE = 1_000  # the most that some registries accept
 PAGES_MAX = 50_000

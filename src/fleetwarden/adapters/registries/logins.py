@@ -1,7 +1,5 @@
 """The user's `docker login` for a registry, from the Docker configuration or its credential helper."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from concurrent.futures import Future
@@ -10,8 +8,6 @@ from threading import Lock, Thread
 from typing import NamedTuple
 
 from fleetwarden.adapters.docker_config import StoredLogin, read_login
-
-__all__ = ["Login", "Logins"]
 
 KEPT_S = 30.0  # a helper is run once for a round of requests, and a renewed login is soon used
 HELPER_S = 20.0

@@ -1,7 +1,5 @@
 """Authenticated requests to one registry, each bounded in time and bytes."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import re
@@ -22,8 +20,6 @@ from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.images import HUB
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.updates import RegistryError
-
-__all__ = ["RegistrySession", "Reply"]
 
 BYTES_MAX = 16 * 1024 * 1024
 RETRY_AFTER_MAX_S = 86_400.0

@@ -1,7 +1,5 @@
 """Counts the ready messages of RabbitMQ queues over AMQP, which does not reveal unacknowledged ones."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,8 +17,6 @@ from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.sources import SourceSpec
-
-__all__ = ["AmqpQueues"]
 
 _ERRORS: Final = (AMQPError, AMQPConnectorException, OSError, ValueError)
 _GUEST: Final = "guest"  # RabbitMQ's default user and password, which work on loopback only

@@ -4,8 +4,6 @@ A source can have several keys, selected by id, for rotation. Key files are re-r
 one verifies nothing. Keys and signatures never appear in messages.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
@@ -15,8 +13,6 @@ from pathlib import Path
 
 from fleetwarden.domain.signals.attestation import SentSample, signed_bytes
 from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
-
-__all__ = ["KeyedAuthenticator", "OpaqueReferenceAuthenticator"]
 
 
 class OpaqueReferenceAuthenticator:

@@ -1,7 +1,5 @@
 """Runs the queries of one tick: concurrently, within one deadline, and in rotation if there are too many."""
 
-from __future__ import annotations
-
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, SampleFault
 from fleetwarden.ports.signal_pages import ResponseValidator
-
-__all__ = ["BATCH_S", "QUERIES_MAX", "QUERY_S", "BatchedSource", "no_sample", "read_all"]
 
 QUERIES_MAX = 64  # distinct queries per batch; the rest are rotated
 BATCH_S = 10.0

@@ -1,7 +1,5 @@
 """A source's secrets and certificates, from files that may be replaced at any time."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 
@@ -11,8 +9,6 @@ from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.sources import SourceSpec
-
-__all__ = ["Credentials", "failure"]
 
 
 def failure(source: str, error: BaseException) -> Retryable:

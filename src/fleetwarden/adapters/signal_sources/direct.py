@@ -1,7 +1,5 @@
 """Sources that are asked for one number per signal: brokers, databases and JSON endpoints."""
 
-from __future__ import annotations
-
 import importlib.util
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -14,8 +12,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Definition, Lookup, NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.signals.sources import SourceSpec, SourceType
 from fleetwarden.ports.signal_pages import ResponseValidator
-
-__all__ = ["DirectSource", "library_problem"]
 
 _LIBRARIES: Final = {  # by the start of the URL: the module and its extra
     "redis": ("redis", "redis"),

@@ -1,7 +1,5 @@
 """Authenticated HTTP requests to a source, bounded in time as a whole and in bytes."""
 
-from __future__ import annotations
-
 import base64
 import time
 from collections.abc import Mapping
@@ -13,8 +11,6 @@ import httpx2
 from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.signals.sources import SourceSpec
-
-__all__ = ["HttpClient"]
 
 
 class HttpClient:

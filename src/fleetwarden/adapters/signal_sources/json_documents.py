@@ -1,7 +1,5 @@
 """Numbers in JSON over HTTP: any endpoint, and RabbitMQ's management API."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final
@@ -16,8 +14,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.dotted_paths import value_at
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.sources import SourceSpec
-
-__all__ = ["JsonDocuments", "RabbitMqManagement"]
 
 BYTES_MAX: Final = 4 * 1024 * 1024
 _LIVE_TOTALS: Final = "disable_stats=true&enable_queue_totals=true&page=1&use_regex=true"

@@ -6,8 +6,6 @@ no data. Only declared queries are run. The server echoes the query's digest in 
 a cache replayed or mixed up.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter
@@ -27,11 +25,6 @@ from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, 
 from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.signal_pages import ResponseValidator
-
-__all__ = [
-    "PrometheusSource",
-    "expression",
-]
 
 log = structlog.get_logger(__name__)
 SERIES_MAX = 100

@@ -4,8 +4,6 @@ The live expression is queried in chunks, each limited in time and size and neve
 values that Prometheus merely repeats are marked, and dropped once they are too old.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -17,8 +15,6 @@ from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, Definition
-
-__all__ = ["PART_S_MAX", "Span", "known_ends", "read_span"]
 
 POINTS_A_PART = 10_000  # Prometheus returns at most 11,000 points per series
 PART_S_MAX = 60.0

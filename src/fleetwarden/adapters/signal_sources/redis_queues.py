@@ -1,7 +1,5 @@
 """Counts waiting and running jobs in Redis: lists, streams, and the queues of Celery, RQ, Sidekiq and BullMQ."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Sequence
@@ -21,8 +19,6 @@ from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.sources import SourceSpec
-
-__all__ = ["RedisQueues"]
 
 ENTRIES_MAX: Final = 1_000  # read one by one; beyond that, an upper bound is used
 _SIZE: Final = {b"list": "LLEN", b"none": "LLEN", b"zset": "ZCARD", b"set": "SCARD", b"hash": "HLEN"}

@@ -4,8 +4,6 @@ A network provider would wait once per hanging pair, so only providers marked `t
 are rejected at setup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider, SingleSignalProvider
-
-__all__ = ["BATCH_S", "SequentialProvider", "as_provider"]
 
 log = structlog.get_logger(__name__)
 BATCH_S = 10.0  # time limit for all pairs

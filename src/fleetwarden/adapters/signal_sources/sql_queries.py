@@ -1,7 +1,5 @@
 """Runs one read-only statement on PostgreSQL or SQLite, which must return one number."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Sequence
@@ -15,8 +13,6 @@ from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.sources import SourceSpec
-
-__all__ = ["SqlQueries"]
 
 _SQLITE: Final = "sqlite:///"
 _SQLITE_READS: Final = (sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, sqlite3.SQLITE_FUNCTION, sqlite3.SQLITE_RECURSIVE)

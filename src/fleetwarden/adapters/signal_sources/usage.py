@@ -1,17 +1,14 @@
 """The built-in signals for CPU and memory, as the substrate of each service measures them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.signals.builtin import LOCAL, USAGE
+from fleetwarden.domain.signals.builtin import USAGE
 from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.domain.signals.parser import LOCAL
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.substrates import ReplicaUsage, Usage, UsageSource
-
-__all__ = ["UsageSignals"]
 
 
 def _percent(used: float | None, requested: float | None) -> float | None:

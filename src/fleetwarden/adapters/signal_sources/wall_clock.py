@@ -1,7 +1,5 @@
 """Adapts a custom signal provider, which knows only the wall clock, to store time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -10,8 +8,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Pair, Reading, Sample
 from fleetwarden.domain.wall_time import from_wall, to_wall
 from fleetwarden.ports.signals import ScalingSignalProvider
-
-__all__ = ["WallClockProvider"]
 
 
 class WallClockProvider:

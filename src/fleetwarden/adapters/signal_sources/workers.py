@@ -4,14 +4,10 @@ A transport can hang despite its own timeouts. A hung call occupies only a slot 
 its batch, other sources nor process exit. Calls are never retried.
 """
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from threading import Lock, Thread
-
-__all__ = ["SLOTS", "QueryWorkers"]
 
 SLOTS = 4
 

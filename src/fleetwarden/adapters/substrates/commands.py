@@ -1,7 +1,5 @@
 """Parse the commands and placeholders of a substrate block."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping
@@ -9,8 +7,6 @@ from collections.abc import Mapping
 from fleetwarden.adapters.substrates.placeholders import placeholders
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, text, texts
-
-__all__ = ["Placeholders", "read_command"]
 
 _SHELL_SYNTAX = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.|([|&;<>`$\n]|^\w+=)""")  # group 1: outside quotes
 

@@ -4,15 +4,11 @@ It is a separate actuator with no substrate connection, not a flag in the real o
 outcomes always have `dry_run` set and say "would".
 """
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.system import Clock
-
-__all__ = ["DryRunActuator"]
 
 
 class DryRunActuator:

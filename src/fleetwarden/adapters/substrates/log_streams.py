@@ -1,7 +1,5 @@
 """Keep the end of a platform's log stream within a size and a time limit, and split it into timed lines."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Iterable
@@ -9,8 +7,6 @@ from typing import NamedTuple
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.ports.evidence import LOG_BYTES_MAX
-
-__all__ = ["TimedLines", "timed_lines"]
 
 READ_S = 30.0
 

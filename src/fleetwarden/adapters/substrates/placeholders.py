@@ -5,12 +5,8 @@ line. Only a word in braces is a placeholder; JSON and other braces pass through
 `${word}` is left to the shell.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
-
-__all__ = ["KNOWN", "escape", "expand", "placeholders"]
 
 KNOWN = ("port", "index", "version", "name")
 _PATTERN = re.compile(r"\{\{(?P<literal>[A-Za-z_][A-Za-z0-9_]*)\}\}|(?<!\$)\{(?P<name>[A-Za-z_][A-Za-z0-9_]*)\}")

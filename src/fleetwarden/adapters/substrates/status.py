@@ -1,13 +1,9 @@
 """Derive the status of a service from its replicas.  It is down only if none is ready or may yet become ready."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import describe_replicas
-
-__all__ = ["roll_up"]
 
 _BY_DESIGN = (Inactive.COMPLETED, Inactive.STANDBY)
 

@@ -1,7 +1,5 @@
 """Run a rollout within one call, for code that uses a built-in actuator directly and so has no rollout controller."""
 
-from __future__ import annotations
-
 from threading import Event
 
 from msgspec.structs import replace
@@ -16,8 +14,6 @@ from fleetwarden.domain.rollouts.views import Situation
 from fleetwarden.ports.actuation import ActuationCall, Stepper
 from fleetwarden.ports.system import Clock
 from fleetwarden.wording.outputs import worded
-
-__all__ = ["run_to_end"]
 
 POLL_S = 0.1
 

@@ -4,8 +4,6 @@ They need only a store, so they also work while the plane is stopped. Each chang
 entry that records who and why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.app import serializers
@@ -30,16 +28,14 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Problem
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, JsonValue, parse_id
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import read_teams
 from fleetwarden.domain.policy.commands import (
     Command,
 )
 from fleetwarden.domain.policy.overlaps import override_warnings
+from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Administration"]
 
 TOKEN_FOR_MAX_S = 3660 * 86_400
 
@@ -87,7 +83,7 @@ class Administration(FreezeOperations):
         """Store a policy rule that applies from the next decision. Raises Misconfigured if it is invalid."""
         require(caller, Role.ADMIN)
         try:
-            if (parsed := policies.read_override(name, dict(rule), active=True)) is None:
+            if (parsed := read_override(name, dict(rule), active=True)) is None:
                 raise Misconfigured(
                     "active is not allowed inside the rule", [Problem(name, 0, "active: put it next to the rule")]
                 )

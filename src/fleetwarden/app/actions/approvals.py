@@ -3,8 +3,6 @@
 The voter is always the token's owner, never a name in the request. A vote without an explicit decision is refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import cast
 
@@ -18,8 +16,6 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
 from fleetwarden.ports.stores import Store
-
-__all__ = ["ApprovalOperations", "NotExecuted"]
 
 REASON_MAX = 2000
 

@@ -1,7 +1,5 @@
 """The shared budgets that recent actions have used, with what is left of each. Callers' own budgets are left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Budget", "Budgets"]
 
 TARGETS_MAX = 10  # for each kind, the most recent
 

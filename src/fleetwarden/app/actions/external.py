@@ -4,8 +4,6 @@ The requester is the token's owner. A target that is a managed service belongs t
 executed here, and read errors fail closed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -30,8 +28,6 @@ from fleetwarden.domain.policy import validation
 from fleetwarden.domain.policy.commands import Command
 from fleetwarden.domain.policy.external import POSTPONED, ExternalLimits, ExternalState, kind_problem
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["DETAIL_MAX", "ExternalOperations", "limits_of", "request_of"]
 
 DETAIL_MAX = 2000  # characters
 CODE_MAX = 64

@@ -5,8 +5,6 @@ admission lock, so no covered action starts after `freeze` returns. The FREEZE f
 transaction, never inside one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from difflib import get_close_matches
 
@@ -30,8 +28,6 @@ from fleetwarden.domain.policy.external import kind_problem
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.recovery import after_horizon
 from fleetwarden.ports.stores import Freeze, Page, Store, Tx
-
-__all__ = ["FOR_MAX_S", "REASON_MAX", "FreezeOperations"]
 
 FOR_MAX_S = 366 * 86_400
 REASON_MAX = 500  # repeated in every denial during the freeze

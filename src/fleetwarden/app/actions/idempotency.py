@@ -1,12 +1,8 @@
 """Validation of a request's reason, and per-user idempotency keys."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import Misconfigured, OutboxConflict
 from fleetwarden.domain.identifiers import digest
-
-__all__ = ["KEY_MAX", "REASON_MAX", "check_request_fields", "key_of", "other_body"]
 
 KEY_MAX = 200  # characters
 REASON_MAX = 2000

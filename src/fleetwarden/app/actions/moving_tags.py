@@ -1,15 +1,11 @@
 """Resolve the tag of a manual deploy where the platform would see no change in it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.images import digest_in, parse_reference, same_tag
 from fleetwarden.ports.updates import ImageRegistry, RegistryError
-
-__all__ = ["resolved"]
 
 
 def resolved(version: str, service: Service, observe: Callable[[], ObservedService], registry: ImageRegistry) -> str:

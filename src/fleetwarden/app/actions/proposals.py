@@ -5,8 +5,6 @@ response, and a different one is a conflict. Break-glass is for administrators; 
 windows and rate limits above 0, and always notifies. Nothing is executed here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 import msgspec
@@ -66,8 +64,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 from fleetwarden.ports.updates import ImageRegistry
-
-__all__ = ["ProposalOperations"]
 
 UPDATE = "update"  # in the params of a deploy: it begins the available update, with the whole application
 # The defaults that are computed.

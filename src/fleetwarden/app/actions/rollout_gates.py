@@ -4,8 +4,6 @@
 fields are recorded as evidence. A token in the payload is used for authentication and never stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.app.actions.external import request_of
@@ -17,8 +15,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.redaction import MASK, redact
 from fleetwarden.domain.secret_values import names_secret
-
-__all__ = ["KIND", "Hook", "RolloutGates", "token_of"]
 
 KIND = "canary_rollout"
 TOKEN, KIND_KEY, TARGET_KEY = "token", "kind", "target"

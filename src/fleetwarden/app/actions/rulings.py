@@ -1,7 +1,5 @@
 """Explains what the gate would answer to a request now, with its live state. Nothing is recorded."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -26,8 +24,6 @@ from fleetwarden.domain.policy.inputs import STAND_INS, request_of, request_prob
 from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["RulingExplainer"]
 
 _KEY = "explain"  # no request under this key is ever admitted
 _WAITS = (Source.RECONCILER, Source.PLAYBOOK, Source.FOLLOW)  # for a backoff, a rejection or a dependency

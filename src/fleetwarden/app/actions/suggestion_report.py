@@ -1,7 +1,5 @@
 """Builds the report of `policy suggest`: one pass over the ledger for evidence, then a replay of the patched policy."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import PurePath
 from typing import cast
@@ -23,8 +21,6 @@ from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Page, Store
 from fleetwarden.presentation.labels import counted
 from fleetwarden.presentation.times import spelled
-
-__all__ = ["suggestion_report"]
 
 PAGE = 500
 EVIDENCE_SHARE = 0.3  # of the progress; the replay takes longer

@@ -1,7 +1,5 @@
 """Policy suggestions of a running plane. One background analysis at a time serves every reader."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import CancelledError
 
@@ -13,8 +11,6 @@ from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.responses.suggestions import PolicySuggestions, SuggestionReport
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.ports.configuration import Configuration
-
-__all__ = ["SuggestionOperations"]
 
 MAX_AGE_S = 3600.0
 RETRY_S = 60.0  # after a failure

@@ -1,7 +1,5 @@
 """The list of components that a plane runs around its reconciler and executor."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.app.actions.external import ExternalOperations
@@ -23,8 +21,6 @@ from fleetwarden.app.rollouts.setup import Rollouts
 from fleetwarden.app.rollouts.snapshots import SnapshotOperations
 from fleetwarden.app.updates.setup import Updates
 from fleetwarden.domain.fleet import Fleet
-
-__all__ = ["Components"]
 
 
 class Components:

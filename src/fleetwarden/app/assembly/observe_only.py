@@ -4,8 +4,6 @@ Observations feed status and health, and playbook requests run once approved. No
 planes, each already observes its own host and the lease holder turns grants into work, exactly once per grant.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
@@ -14,8 +12,6 @@ from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.configuration import ConfigurationSource
-
-__all__ = ["GRANTS", "OBSERVATION", "ObserveOnlyMode"]
 
 OBSERVATION = "observation"
 GRANTS = "grants"

@@ -1,7 +1,5 @@
 """Limits and self-description of a plane, derived from its settings and its store."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import fleetwarden
@@ -12,11 +10,9 @@ from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.execution.executor import ExecutorLimits
 from fleetwarden.controllers.state.config_snapshots import last_good_policy, last_good_registry
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.policy.engine import SHIPPED
+from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
-
-__all__ = ["executor_limits", "fleet_id", "least_workers", "plane_facts", "restore_last_good"]
 
 
 def plane_facts(

@@ -4,15 +4,12 @@ A service of another host names its engine as that host sees it, usually the loc
 host's engine, which may run a project of the same name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from fleetwarden.app.assembly.substrates import Substrates
 from fleetwarden.domain.fleet import Service
-from fleetwarden.ports.substrates import ImageChange, SnapshotKeeper
-
-__all__ = ["OwnEngines"]
+from fleetwarden.ports.substrates import SnapshotKeeper
+from fleetwarden.ports.updates import ImageChange
 
 
 class OwnEngines:

@@ -4,8 +4,6 @@ A selected substrate that cannot work on this machine falls back to a dry run, a
 as the plane runs.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
@@ -24,7 +22,6 @@ from fleetwarden.ports.actuation import FleetActuator, Stepper
 from fleetwarden.ports.evidence import EvidenceSource, LogReader
 from fleetwarden.ports.substrates import (
     ChangeWatcher,
-    ImageChange,
     ImageKeeper,
     ImagePlanner,
     PortProber,
@@ -35,8 +32,7 @@ from fleetwarden.ports.substrates import (
     UsageSource,
 )
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Substrates", "evidence_of"]
+from fleetwarden.ports.updates import ImageChange
 
 log = structlog.get_logger(__name__)
 

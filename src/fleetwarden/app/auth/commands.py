@@ -1,7 +1,5 @@
 """The one way to run a command that changes the fleet without proposing an action."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
@@ -19,8 +17,6 @@ from fleetwarden.domain.policy.authors import Goal, goals_of
 from fleetwarden.domain.policy.commands import Command, Pin, command_request
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CommandGate"]
 
 
 class _CommandRefused(Refused):

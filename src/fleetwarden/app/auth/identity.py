@@ -5,8 +5,6 @@ are checked per operation, not per route. `operator` and `approver` can be limit
 restricts writes but not reads.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets
@@ -22,23 +20,6 @@ from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, StoredToken
-
-__all__ = [
-    "LIMITED",
-    "Caller",
-    "Forbidden",
-    "Role",
-    "SignInEnded",
-    "Unauthenticated",
-    "authenticate",
-    "authenticate_digest",
-    "caller_of",
-    "new_secret",
-    "read_roles",
-    "require",
-    "require_somewhere",
-    "secret_digest",
-]
 
 SECRET_PREFIX = "fw_"  # noqa: S105  a fixed prefix makes leaked tokens recognisable
 LOCAL_ADMIN = "local admin"

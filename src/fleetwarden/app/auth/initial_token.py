@@ -4,8 +4,6 @@ A configured token is always made valid; when its file changes, it replaces the 
 if there is no valid admin token, or for a host that joins a fleet.
 """
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.identity import Role, secret_digest
 from fleetwarden.app.auth.rotation import FROM_SETTINGS, live_admins
 from fleetwarden.app.auth.suspension import confirm, suspended
@@ -13,8 +11,6 @@ from fleetwarden.app.settings import Settings
 from fleetwarden.app.settings.rotating_secrets import AdminTokenFile
 from fleetwarden.app.settings.validators import long_enough
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["first_admin_token", "watched"]
 
 
 def first_admin_token(store: Store, settings: Settings, secret: str, *, host: str = "") -> str | None:

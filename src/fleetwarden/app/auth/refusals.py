@@ -1,7 +1,5 @@
 """Journal entries for votes and overrides that were refused for lack of authority."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
@@ -9,8 +7,6 @@ from fleetwarden.app.auth.identity import Caller
 from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["journaling_refusals"]
 
 TOPIC = "refusal"
 REPEAT_AFTER = 3600 * SECOND  # a repeated attempt adds nothing to the ledger before then

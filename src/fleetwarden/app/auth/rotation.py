@@ -4,8 +4,6 @@ The new secret is valid immediately. During the overlap the old one is named `NA
 early. A token has at most two valid secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.app import serializers
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.domain.policy.rules import OLD_SECRET
 from fleetwarden.ports.stores import Store, StoredToken, Tx
-
-__all__ = ["FROM_SETTINGS", "OLD", "OVERLAP_MAX_S", "live_admins", "overlapping", "rotate"]
 
 OVERLAP_MAX_S = 30 * 86_400
 OLD = OLD_SECRET

@@ -4,8 +4,6 @@ Only digests of the session id and the token are stored. The token is looked up 
 expiry ends its sessions immediately.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 
@@ -16,8 +14,6 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.console import ConsoleSession, Flash
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["LIFETIME_S", "Session", "Sessions"]
 
 SESSIONS_MAX = 1000
 LIFETIME_S = 30 * 86_400  # longer than an on-call rotation, so that a page at night needs no token

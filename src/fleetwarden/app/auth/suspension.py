@@ -1,12 +1,8 @@
 """Suspended tokens: those of a restored backup that may have been revoked since. An administrator confirms them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["confirm", "suspend", "suspended"]
 
 _FACT = "suspended_tokens"
 

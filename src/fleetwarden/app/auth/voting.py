@@ -1,13 +1,9 @@
 """Whether to offer a person an approval.  The vote itself is checked again when it is cast."""
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import Needed
 from fleetwarden.domain.policy.approvers import vote_problem
-
-__all__ = ["grant_refusal"]
 
 
 def grant_refusal(caller: Caller, approval: core.Approval, *, allow_self_approval: bool) -> str | None:

@@ -1,7 +1,5 @@
 """Read-only views of scale intents and their lineage. Stages not yet reached are null, never omitted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
@@ -14,9 +12,6 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import JsonValue, parse_id, plain, rfc3339, show_id
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import JournalEntry, Page, Store, Tx, WorkItem
-
-__all__ = ["Lineages", "intent_view"]
-
 
 LIMIT = 500
 _DIGEST_PREFIX = "sha256:"

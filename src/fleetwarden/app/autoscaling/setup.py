@@ -3,8 +3,6 @@
 An injected provider takes precedence over `signals.yml` and the settings. There is no failover between providers.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
@@ -38,8 +36,6 @@ from fleetwarden.ports.substrates import UsageSource
 if TYPE_CHECKING:  # these import numpy, which takes 11 MB
     from fleetwarden.controllers.autoscaler.controller import Autoscaler
     from fleetwarden.controllers.autoscaler.proposals import Refusal
-
-__all__ = ["Autoscaling", "approval_validity_of", "intent_limits"]
 
 
 def intent_limits(settings: Settings) -> IntentLimits:

@@ -3,8 +3,6 @@
 Runs are read in short pages, so that a long report does not block other transactions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from fleetwarden.app.auth.identity import Caller, Role, require
@@ -21,8 +19,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.shadows import SHADOW_KEPT
 from fleetwarden.ports.stores import Store
-
-__all__ = ["ShadowReports"]
 
 READ_AT_ONCE = 5_000
 

@@ -4,8 +4,6 @@ An injected provider replaces all others. Otherwise each signal uses only the so
 failover.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -37,8 +35,6 @@ from fleetwarden.domain.signals.parser import LOCAL, PUSHED, SignalsDocument
 from fleetwarden.domain.signals.query import SignalCaps, SignalFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
-
-__all__ = ["DefinedSignals", "SignalSources", "build"]
 
 log = structlog.get_logger(__name__)
 POLL_S_MAX = 1.0

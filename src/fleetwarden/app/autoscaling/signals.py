@@ -3,8 +3,6 @@
 Pushing requires the `ingest` role. A batch is accepted or rejected as a whole, with a reason per invalid sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from fleetwarden.app.auth.identity import Caller, Role, require
@@ -20,8 +18,6 @@ from fleetwarden.domain.signals.validation import check, declared_problem
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store
-
-__all__ = ["SAMPLES_MAX", "Signals", "pairs_of", "readings_of"]
 
 BATCHES_MAX = 3
 

@@ -3,8 +3,6 @@
 The plane that runs the autoscaler uses its live state; the others read the stored rows.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 
@@ -23,8 +21,6 @@ from fleetwarden.domain.signals.model import Definition
 from fleetwarden.domain.signals.validation import declared_problem
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
 from fleetwarden.ports.intents import IntentRow
-
-__all__ = ["ScalingViews", "evaluation_view"]
 
 SOURCES_TOLD = 5  # sources listed by name; the rest are counted
 _AT_REST = frozenset({"follows_load", "count_not_ours", "as_declared", "intent_waits", "scaled_to_zero"})

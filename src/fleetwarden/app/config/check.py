@@ -3,8 +3,6 @@
 It reads only files and uses the plane's own parsers, so a file that passes here will be accepted by a plane.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Sized
 from pathlib import Path
 from typing import Any
@@ -22,15 +20,6 @@ from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.policy import lint, parser
 from fleetwarden.domain.policy.overlaps import overlap_warnings
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "PlaybookFindings",
-    "PolicyFindings",
-    "check_notify",
-    "check_playbooks",
-    "check_policy",
-    "notify_warnings",
-]
 
 UNREAD_MAX = 20  # registry findings reported alongside a policy's
 

@@ -1,7 +1,5 @@
 """Turn the workloads that a substrate discovers into the text of a registry and its settings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.images import parse_reference
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.tags import is_version
 from fleetwarden.ports.substrates import Discoverer, Discovery, SubstrateProvider
-
-__all__ = ["Discovered", "discover", "opt_in_providers"]
 
 FOLLOW_HINT = "\n# For image updates, add to a service:  follow: {track: minor, at_most: latest}\n"
 DRY_RUN_GROUP = """\

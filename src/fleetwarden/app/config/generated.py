@@ -1,7 +1,5 @@
 """The configuration that `up --from` runs and `init --by-label` writes: ordinary files, made from a few settings."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -18,8 +16,6 @@ from fleetwarden.domain.notifications.parser import SEVERITIES, Target
 from fleetwarden.domain.parsing.spellings import unquoted
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
-
-__all__ = ["generate", "time_zone"]
 
 _PLAIN = re.compile(r"[\w/.:,@-]+")
 _TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, window_s: 1h}"

@@ -1,7 +1,5 @@
 """Read autoscaler manifests, and render them as blocks for fleet.yml and signals.yml.  No file is written."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -23,8 +21,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.builtin import USAGE
 from fleetwarden.domain.signals.model import Aggregation
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, read_signals_file
-
-__all__ = ["Imported", "imported_hpa", "read_source"]
 
 _OBJECT = re.compile(r"([a-z0-9][a-z0-9-]*)/([a-z0-9][a-z0-9.-]*)")
 _SEPARATOR = re.compile(r"^---(?=\s|$)|^%YAML .*", re.MULTILINE)

@@ -1,7 +1,5 @@
 """Read FLEET_NOTIFY as the targets of a notify.yml."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import NamedTuple
@@ -12,8 +10,6 @@ from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.parsing.spellings import as_urls
-
-__all__ = ["NotifyTargets", "notify_targets"]
 
 _SCHEME = re.compile(r"[A-Za-z][\w+.-]*://")
 

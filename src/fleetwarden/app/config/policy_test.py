@@ -3,8 +3,6 @@
 It uses the same parser and decision function as a live plane. No store is opened, so the caller supplies budget usage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -20,12 +18,12 @@ from fleetwarden.domain.policy import cases, lint
 from fleetwarden.domain.policy import explain as explaining
 from fleetwarden.domain.policy.cases import Case
 from fleetwarden.domain.policy.command_cases import WHOLE_FLEET, declared_irreversible, read_command
-from fleetwarden.domain.policy.engine import SHIPPED, Policy, Situation, read_policy
+from fleetwarden.domain.policy.document import SHIPPED, Policy
+from fleetwarden.domain.policy.engine import Situation
 from fleetwarden.domain.policy.explain import Explained
 from fleetwarden.domain.policy.inputs import STAND_INS, Rows, micros_of, override_of, request_of, request_problem
+from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.records import Record
-
-__all__ = ["Tried", "described", "doubts", "explain", "known_services", "policy_of", "try_cases"]
 
 Fleet = Mapping[str, Mapping[str, JsonValue]]
 

@@ -4,8 +4,6 @@ One that restricts updates is honoured, or else makes every update require appro
 Watchtower, since it may restrict them. Any other is named.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.spellings import as_boolean, as_list, as_seconds
 from fleetwarden.domain.registry.labels import HEAL, UPDATE, name_patterns
-
-__all__ = ["CarriedOver"]
 
 _SCHEDULE, _LABEL_ENABLE, _SCOPE, _EXCEPT = (
     f"WATCHTOWER_{name}" for name in ("SCHEDULE", "LABEL_ENABLE", "SCOPE", "DISABLE_CONTAINERS")

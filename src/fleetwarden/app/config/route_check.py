@@ -1,13 +1,9 @@
 """Finds routes of `notify.yml` that are valid, but can never match."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.notifications.parser import NotifyDocument
 from fleetwarden.domain.parsing.values import close
-
-__all__ = ["stray_routes"]
 
 
 def stray_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[int, str]]:

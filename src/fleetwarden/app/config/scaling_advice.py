@@ -1,7 +1,5 @@
 """Warnings about valid scaling blocks that do not do what their authors are likely to expect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from fleetwarden.domain.autoscaling.growth import growth_time_s
@@ -11,8 +9,6 @@ from fleetwarden.domain.registry.substrates import ScalingAdvisor, UsageAdvisor
 from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, USAGE, with_shipped
 from fleetwarden.domain.signals.parser import SignalsDocument
 from fleetwarden.domain.specs.scaling import ScalingBlock
-
-__all__ = ["scaling_advice"]
 
 SLOW_S = 900.0
 

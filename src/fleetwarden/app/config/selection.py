@@ -1,7 +1,5 @@
 """A configuration source that adds the workloads which the registry's label selectors match."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Mapping
@@ -23,8 +21,6 @@ from fleetwarden.domain.registry.selectors import LABELS, REQUESTS, with_selecte
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
-
-__all__ = ["SelectedConfiguration"]
 
 _GENERATED_NAME = re.compile(r"[a-z]+_[a-z]+\d?")
 VANISHED_KEPT = 86_400 * SECOND

@@ -1,13 +1,9 @@
 """Read Watchtower's cron schedule as a maintenance window."""
 
-from __future__ import annotations
-
 import re
 
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.spellings import as_seconds
-
-__all__ = ["is_frequent", "window"]
 
 WINDOW_HOURS = 2  # from the time of a schedule
 FREQUENT_S = 6 * 3600

@@ -1,7 +1,5 @@
 """Write configuration as YAML for people to paste."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping
@@ -10,8 +8,6 @@ import msgspec
 import yaml
 
 from fleetwarden.domain.identifiers import JsonValue
-
-__all__ = ["Dumper", "block_lines"]
 
 
 class Dumper(yaml.SafeDumper):

@@ -3,8 +3,6 @@
 Each topic is a list of scans. The cursor has one position for each, so no record is lost or repeated between pages.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
@@ -26,8 +24,6 @@ from fleetwarden.domain.releases.history import EXTERNAL
 from fleetwarden.ports.activity import Selection, Table
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["TOPICS", "Activity", "Event", "Timeline", "merged"]
 
 _FREEZES = Selection(table=Table.JOURNAL, kinds=("freeze",))
 _VOTES = Selection(table=Table.JOURNAL, kinds=("approval",))

@@ -1,7 +1,5 @@
 """The fleet's releases by any tool, for the Updates page: those in progress, and the past ones page by page."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -19,8 +17,6 @@ from fleetwarden.domain.watches.watch import DeployWatch, WatchStatus
 from fleetwarden.ports.activity import Table
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.outputs import in_full
-
-__all__ = ["FleetRelease", "FleetReleases", "PastReleases"]
 
 IN_PROGRESS_MAX = 20
 _UNFINISHED = (Result.ROLLING_OUT, Result.WATCHING)

@@ -1,7 +1,5 @@
 """The story of one request: its decision, approval, action and watch, found from the id of any of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,8 +17,6 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.progress import activity
-
-__all__ = ["PREFIXES", "HeldGrant", "Stories", "Story"]
 
 PREFIXES = ("D-", "A-", "X-")
 RENEWALS_MAX = 20

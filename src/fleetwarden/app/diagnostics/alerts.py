@@ -1,12 +1,8 @@
 """`doctor` counts the recent alerts that matched no service, since no playbook can handle them."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.stores import Tx
 from fleetwarden.presentation.labels import counted
-
-__all__ = ["unmatched_alerts"]
 
 RECENT: Micros = 86_400 * SECOND
 READ_MAX = 1_000

@@ -3,8 +3,6 @@
 A misspelt name is valid everywhere, and a rule that restricts it binds nobody.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from difflib import get_close_matches
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.oidc import JOB_PREFIX, SIGN_IN_PREFIX, SsoDocument, fol
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["examine_callers"]
 
 FINDINGS_MAX = 20
 

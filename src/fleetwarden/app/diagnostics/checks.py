@@ -3,8 +3,6 @@
 They use what controllers have already reported and add no probes. Findings never contain secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -31,16 +29,6 @@ from fleetwarden.domain.releases.names import short
 from fleetwarden.ports.stores import Lease, Page, Store, StoreHealth, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.timekeeper import Timekeeper, timekeeper_of
-
-__all__ = [
-    "Diagnosis",
-    "Finding",
-    "Level",
-    "examine_store",
-    "failed_releases",
-    "plain",
-    "store_unreachable",
-]
 
 type Level = Literal["ok", "warning", "error"]
 INCIDENTS_MAX = 5

@@ -4,8 +4,6 @@ The store is read directly only if no plane serves it and its schema is current,
 name locations, never secret values.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -40,8 +38,6 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import outdated_sqlite
 from fleetwarden.store.sqlite.lock import network_file_system
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
-
-__all__ = ["LocalExamination", "diagnose_substrates", "examine_files", "examine_here"]
 
 _MIB = 1024 * 1024
 

@@ -1,7 +1,5 @@
 """List the services and the missing settings of a plane without files, for its first log lines and `doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
 from fleetwarden.ports.substrates import ApprovalAdvice
-
-__all__ = ["examine_generated", "variable_warnings"]
 
 NAMED_MAX = 30
 WATCHTOWER_LOGINS = Path("/config.json")

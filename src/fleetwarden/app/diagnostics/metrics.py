@@ -4,8 +4,6 @@ Label values are built-in or registry names, never secrets or free text. If the 
 omitted and `fleetwarden_store_up` reports it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
@@ -30,8 +28,6 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
-
-__all__ = ["CONTENT_TYPE", "NAMES", "Metrics"]
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 NAMES = (

@@ -1,15 +1,11 @@
 """`doctor` reports the requests to others that fail: polls of registries, and messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.notifications.operations import failing_targets
 from fleetwarden.app.updates.operations import update_problems
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["examine_deliveries", "examine_updates"]
 
 
 def examine_deliveries(tx: Tx, failed_tests: Sequence[str] = ()) -> list[Finding]:

@@ -1,15 +1,11 @@
 """`doctor` reports the policy overrides that lift a prohibition, since the file no longer shows what applies."""
 
-from __future__ import annotations
-
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.policy.engine import read_override
 from fleetwarden.domain.policy.overlaps import override_warnings
+from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["examine_overrides"]
 
 
 def examine_overrides(tx: Tx, configuration: Configuration) -> list[Finding]:

@@ -3,8 +3,6 @@
 They use the `status` data without probing, and are only warnings because the plane itself is healthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from fleetwarden.app.auth.identity import Caller
@@ -15,8 +13,6 @@ from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.domain.fleet import ServiceStatus
-
-__all__ = ["examine_services"]
 
 NAMED = 5  # findings listed per check; the rest are counted
 _WITHOUT_A_SIGNAL = (Reason.SKIP_METRICS.code, Reason.BLOCKED_DOWN.code)

@@ -1,13 +1,9 @@
 """`doctor` shows the space that copies of data take, and names those that stay until a person removes them."""
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.rollouts.snapshots import SnapshotOperations
 from fleetwarden.presentation.snapshots import UNIQUE_WRITES, in_units, size_of, time_of
-
-__all__ = ["examine_snapshots"]
 
 
 def examine_snapshots(snapshots: SnapshotOperations, caller: Caller) -> list[Finding]:

@@ -1,7 +1,5 @@
 """`doctor` checks of single sign-on."""
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.identity import Role, caller_of
 from fleetwarden.app.auth.sso.config import SSO, SsoFile
 from fleetwarden.app.auth.sso.people import signed_in_as
@@ -13,8 +11,6 @@ from fleetwarden.app.settings.validators import WEAK_TOKEN_CHARACTERS
 from fleetwarden.domain.oidc import SsoDocument, fold
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["examine_file", "examine_issuers", "examine_running"]
 
 
 def _finding(level: Level, message: str, hint: str = "") -> Finding:

@@ -3,8 +3,6 @@
 The plane does this automatically for events. An escalation is only a proposal.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from fleetwarden.controllers.admission.context import Lock, PolicyInputs
@@ -19,8 +17,6 @@ if TYPE_CHECKING:
     from fleetwarden.ports.configuration import ConfigurationSource
     from fleetwarden.ports.stores import Store
     from fleetwarden.ports.system import IdSource
-
-__all__ = ["escalate_repeated_failure"]
 
 
 class Parts(Protocol):

@@ -4,8 +4,6 @@ The ledger is the source of truth, not process memory. A read error, a lost resp
 permits a merge. If reporting a result fails, the report is retried but the merge is not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from enum import StrEnum
 from threading import Lock
@@ -17,8 +15,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact
-
-__all__ = ["KIND", "Actions", "GovernedAutoMerger", "MergeState", "PlaneActions", "Promotion"]
 
 KIND = "merge_promotion"
 DETAIL_MAX = 500

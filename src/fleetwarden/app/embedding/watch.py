@@ -3,8 +3,6 @@
 This module only creates the watch. The plane runs it like any other, and its failure goes through the same gate.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
@@ -20,7 +18,6 @@ from fleetwarden.ports.watches import WatchDraft
 if TYPE_CHECKING:
     from fleetwarden.app.bootstrap import Plane
 
-__all__ = ["run_deploy_watch", "watch_deploy"]
 
 WINDOW_MAX_S = 86_400.0
 POLL_MAX_S = 3_600.0

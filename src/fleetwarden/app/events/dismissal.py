@@ -1,7 +1,5 @@
 """Let a person end the alerts of a service whose sender will not resolve them."""
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.domain.actions import Kind
@@ -10,8 +8,6 @@ from fleetwarden.domain.events.model import DISMISSED
 from fleetwarden.domain.policy.commands import Command
 from fleetwarden.domain.sentences import listed
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["AlertDismissal"]
 
 
 class AlertDismissal:

@@ -4,8 +4,6 @@ A sender needs the `ingest` role or a signature from one of its source's keys in
 rejected as a whole, and errors never echo it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -24,8 +22,6 @@ from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
 from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Delivery", "EventOperations", "event_view", "taken_view"]
 
 log = structlog.get_logger(__name__)
 

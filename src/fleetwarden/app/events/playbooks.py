@@ -3,8 +3,6 @@
 Playbooks come from `register_playbook` (embedding code), `PlaybookPlugin` (packages) or `playbooks.yml`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -16,15 +14,14 @@ from fleetwarden.adapters.files.reloading import PLAYBOOKS, PlaybooksFile
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.plugins import discovery
-from fleetwarden.controllers.playbooks.runner import TRIAGE, PlaybookRunner
+from fleetwarden.controllers.playbooks.runner import PlaybookRunner
 from fleetwarden.controllers.playbooks.steps import PlaybookSteps
 from fleetwarden.controllers.runtime.worker import Handler
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.playbooks.model import BUILT_IN, Playbook, PlaybookEntry, PlaybookStep, has_resolved
 from fleetwarden.domain.playbooks.parser import key_problem, steps_problem
-
-__all__ = ["PlaybookPlugin", "Playbooks", "register_playbook", "registered", "reset", "with_installed"]
+from fleetwarden.ports.events import TRIAGE
 
 RUNS_READ = 5_000  # the latest runs, which the list of playbooks counts
 

@@ -1,7 +1,5 @@
 """Wiring for event ingestion, resync, triage and retention."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.adapters.files.reloading import EventsFile
@@ -22,8 +20,6 @@ from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["EventIntake"]
 
 WORKER = "worker"
 DAY_S = 86_400

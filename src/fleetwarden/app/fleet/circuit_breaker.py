@@ -3,8 +3,6 @@
 Each reset is one transaction with a notice that records who and why. Only observations open a breaker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from fleetwarden.app import serializers
@@ -23,8 +21,6 @@ from fleetwarden.domain.policy.commands import (
     Command,
 )
 from fleetwarden.ports.stores import Store
-
-__all__ = ["CircuitBreakerOperations", "condition_of", "storm_warnings"]
 
 
 def condition_of(settings: Settings, store: Store) -> Condition:

@@ -4,8 +4,6 @@ It runs the reconciler's and the gate's checks on the last observation without w
 from the ledger. Every block comes with its remedy.
 """
 
-from __future__ import annotations
-
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.concerns import further_concerns
@@ -32,8 +30,6 @@ from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.outputs import observed_detail, purpose_of
-
-__all__ = ["Explainer"]
 
 
 class Explainer:

@@ -1,7 +1,5 @@
 """The `handover` operation.  It changes only the store, never the workload or its autoscaler."""
 
-from __future__ import annotations
-
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.plugins.substrates import providers
@@ -22,8 +20,6 @@ from fleetwarden.domain.reconciliation.overrides import Baseline, ForeignField, 
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["HandoverOperations"]
 
 
 class HandoverOperations:

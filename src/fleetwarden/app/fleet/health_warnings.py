@@ -1,13 +1,9 @@
 """The warnings that `status` and `up` show about the plane's own dependencies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import seconds
-
-__all__ = ["health_warnings"]
 
 _DEFAULT_CONSEQUENCE = ", so nothing is proposed"
 

@@ -1,7 +1,5 @@
 """Select lines of output by their text, and by the time that they begin with."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime
@@ -9,8 +7,6 @@ from datetime import datetime
 from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.domain.redaction import without_colours
 from fleetwarden.domain.wall_time import from_wall
-
-__all__ = ["candidates", "first_since"]
 
 _LEADING_TIME = re.compile(r"\[?(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z| ?[+-]\d\d:?\d\d)?)", re.ASCII)
 

@@ -4,8 +4,6 @@ Replicas are read one at a time, so memory is bounded by one log. A search masks
 compares again after masking, so it cannot confirm a secret. Services on other hosts are refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
@@ -28,8 +26,6 @@ from fleetwarden.domain.redaction import (
 )
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.evidence import LOG_BYTES_MAX, InstanceEvidence, LogQuery, LogReader, RawLog
-
-__all__ = ["LINES_SEARCHED", "Line", "ReplicaLog", "ReplicaLogs"]
 
 LINES_SEARCHED = 5000
 _NO_TIMES = "the time filter does not apply, since its lines begin with no ISO 8601 time"

@@ -5,8 +5,6 @@ under the admission lock, with a journal entry that records who and why. A reque
 refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import cast
 
@@ -38,8 +36,6 @@ from fleetwarden.domain.reconciliation.overrides import ForeignChange, ForeignSt
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["OverrideOperations", "change_view", "notes", "override_view"]
 
 REASON_MAX = 500  # shown wherever the override is
 

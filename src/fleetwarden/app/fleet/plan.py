@@ -3,8 +3,6 @@
 Its records are never committed, so no ids are shown.
 """
 
-from __future__ import annotations
-
 from fleetwarden.app import serializers
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.responses import overrides as responses
@@ -12,8 +10,6 @@ from fleetwarden.controllers.admission.gate import Admission, AdmissionResult
 from fleetwarden.controllers.reconciler.controller import Plan, Reconciler
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.reconciliation.impact import summary_of
-
-__all__ = ["PlanOperations"]
 
 _WOULD: dict[AdmissionResult, responses.Would] = {
     AdmissionResult.PREPARED: "act",

@@ -3,8 +3,6 @@
 The differences are read from the substrate on request, so that no setting is stored in the database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec.structs import replace
@@ -17,8 +15,6 @@ from fleetwarden.domain.releases.differences import RevisionSettings, difference
 from fleetwarden.domain.releases.history import Origin, Release
 from fleetwarden.ports.versions import RanVersion
 from fleetwarden.wording.outputs import in_full
-
-__all__ = ["SettingsReader", "as_started", "release_entries"]
 
 COMPARED_MAX = 10  # releases; no substrate keeps many more revisions by default
 SettingsReader = Callable[[Collection[Revision]], Mapping[Revision, RevisionSettings]]

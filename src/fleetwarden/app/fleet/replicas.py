@@ -1,7 +1,5 @@
 """The CPU, memory and restart count of replicas, measured only while a page that shows them is open."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -22,8 +20,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store
 from fleetwarden.ports.substrates import ReplicaUsageSource, Usage, UsageSource
 from fleetwarden.ports.system import Clock
-
-__all__ = ["ReplicaFigures", "Replicas"]
 
 log = structlog.get_logger(__name__)
 EVERY_S = 2.0

@@ -5,8 +5,6 @@ approvals are requested at once, and a granted stop waits for its turn.  If a st
 plane stays up and resumes reconciling.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 
 import msgspec
@@ -28,9 +26,6 @@ from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, WorkItem
 from fleetwarden.ports.system import Clock, IdSource
-
-__all__ = ["FleetShutdown"]
-
 
 PAUSE_S = 60.0  # longer than the poll interval of `down --services`; then reconciliation resumes
 TURN_POLL_S = 1.0

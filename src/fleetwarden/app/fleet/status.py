@@ -3,8 +3,6 @@
 They read the last pass's observations and the ledger, without probing. Stale observations are shown as missing.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -54,8 +52,6 @@ from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.wording.outputs import observed_detail
 from fleetwarden.wording.progress import summary
-
-__all__ = ["FleetViews", "PlaneFacts"]
 
 LOGS = "logs"  # the folder for the output of local replicas
 STATES = ("down", "degraded", "unknown", "up", "stopped")  # most urgent first

@@ -1,7 +1,5 @@
 """The last 24 hours of each service, one state for each hour, from its replica counts, incidents and releases."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum, auto
@@ -14,8 +12,6 @@ from fleetwarden.domain.releases.history import Origin
 from fleetwarden.ports.activity import Table
 from fleetwarden.ports.console import Sample
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["Hour", "Strips"]
 
 HOURS = 24
 HOUR_S = 3600

@@ -1,14 +1,10 @@
 """Show a service's alerts and the verdict of the port probe in its view."""
 
-from __future__ import annotations
-
 from fleetwarden.app.responses import core
 from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.domain.availability.symptoms import OpenAlert, Symptoms
 from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339, show_id
-
-__all__ = ["add_symptoms", "shown_status"]
 
 ALERTS_SHOWN = 10
 NOTES_MAX = 3

@@ -1,7 +1,5 @@
 """A service's versions for the console: the steps and verdict of each one's last release, and the way back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import zip_longest
 from typing import NamedTuple
@@ -23,8 +21,6 @@ from fleetwarden.domain.updates.changes import Result, result_of
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.stores import Tx
 from fleetwarden.wording.outputs import in_full
-
-__all__ = ["Milestone", "TimelineEntry", "steps_of", "timeline"]
 
 RELEASES_SHOWN = 10
 VERSIONS_READ = 100

@@ -6,8 +6,6 @@ appended to the store as at most one row per service in five minutes. Of a signa
 30 s are kept. Long-term history belongs in Prometheus.
 """
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -26,8 +24,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.console import ChartSegment, Sample
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["SPAN_S", "Trends"]
 
 log = structlog.get_logger(__name__)
 SPAN_S = 86_400

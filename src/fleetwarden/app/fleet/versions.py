@@ -1,7 +1,5 @@
 """Read-only view of a service's deployable versions, running versions and version history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
@@ -26,8 +24,6 @@ from fleetwarden.domain.releases.rollback import as_observed
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.versions import RanVersion
-
-__all__ = ["VersionViews"]
 
 log = structlog.get_logger(__name__)
 HISTORY_MAX = 100

@@ -1,7 +1,5 @@
 """List and show incidents. Needs only a store."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import to_builtins
@@ -23,8 +21,6 @@ from fleetwarden.domain.releases.names import Names, named
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.outputs import in_full
-
-__all__ = ["IncidentViews", "incident_view"]
 
 
 class IncidentViews:

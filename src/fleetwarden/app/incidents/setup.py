@@ -1,7 +1,5 @@
 """Wiring for incidents."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 
@@ -13,8 +11,6 @@ from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.incidents.situation import Delays
-
-__all__ = ["Incidents"]
 
 EVERY_S = 1.0
 

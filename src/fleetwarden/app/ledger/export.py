@@ -4,8 +4,6 @@ It holds no snapshot, so a slow export blocks nothing. It covers the seals that 
 as the tail. All state is in the cursor. Rows are exported as stored, even if corrupt.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 
@@ -18,8 +16,6 @@ from fleetwarden.domain.ledger import FORMAT
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.ledger import CheckpointLog, KeptText, LedgerItem
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CURSOR", "LedgerExport"]
 
 PAGE = 100  # rows
 SCAN = 5_000  # rows scanned per page for missing ledger entries

@@ -4,8 +4,6 @@ Merges decisions, executions, approvals and journal entries (overrides, drift, n
 cursor tracks each source separately. Needs only a store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -19,8 +17,6 @@ from fleetwarden.domain.actions import Source
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue, Micros, parse_id
 from fleetwarden.ports.stores import JournalEntry, Page, Store, Tx
-
-__all__ = ["History"]
 
 LIMIT_MAX = 500
 

@@ -1,7 +1,5 @@
 """Schedules retention, if it is configured."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.adapters.files.archive import ArchiveFolder
@@ -9,8 +7,6 @@ from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.controllers.maintenance.retention import CADENCE, DAY, RetentionController
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.identifiers import SECOND
-
-__all__ = ["Retention"]
 
 INTERVAL_S = 3600.0
 

@@ -4,8 +4,6 @@ The text is the indented block at the rule's source line. It is None if it canno
 rules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import JsonValue, canonical_json, plain, rfc3339
 from fleetwarden.ports.ledger import KeptText
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["LINES_MAX", "kept_text", "rule_text", "rule_texts"]
 
 LINES_MAX = 40
 ENTRIES_MAX = 500

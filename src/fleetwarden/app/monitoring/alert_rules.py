@@ -1,7 +1,5 @@
 """The rules that open and resolve the plane's alerts about its store, passes and disk. They never use the store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -12,8 +10,6 @@ from fleetwarden.app.monitoring.store_probe import StoreProbe
 from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.system import Clock
-
-__all__ = ["DiskRule", "PassRule", "StoreRule"]
 
 PAGE_AFTER_S = 30.0  # outlasts a restart of the database
 ESSENTIAL = ("fleet_reconciler", "action_executor", "service_faults", "incidents", "messages")

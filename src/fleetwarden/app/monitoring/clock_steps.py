@@ -1,7 +1,5 @@
 """Reports a step of the wall clock: in `status` and `doctor` for a day, and in one notification."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.identifiers import SECOND, Micros, moment
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
@@ -10,8 +8,6 @@ from fleetwarden.domain.wall_time import ClockStep
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.store.timekeeper import Timekeeper
 from fleetwarden.wording.sentences import say
-
-__all__ = ["StepNotifier", "step_warning"]
 
 FACT = "plane.clock_step_notified"  # when the last notification was written
 SHOWN_FOR = 86_400 * SECOND

@@ -4,8 +4,6 @@ Each target has its own thread and backoff. An empty file in the data folder mar
 the alert, so that a restarted plane still resolves it. An empty file needs no data block, so it fits on a full disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
@@ -25,8 +23,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.notices import Channel, NotifySource
 from fleetwarden.ports.system import Clock, Notice
 from fleetwarden.wording.layout import message_of
-
-__all__ = ["AlertContext", "DirectAlert"]
 
 log = structlog.get_logger(__name__)
 NOTIFIER = "@notifier"  # the injected notifier; no target can have this name

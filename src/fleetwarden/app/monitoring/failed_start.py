@@ -1,7 +1,5 @@
 """Pages when a plane cannot start because its disk is full. The next plane that starts resolves the alert."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.deadlines import DeadlineChannel
 from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.channel import TargetChannel
@@ -10,8 +8,6 @@ from fleetwarden.app.monitoring.direct_alert import AlertContext, DirectAlert
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.settings import Settings
 from fleetwarden.ports.configuration import ConfigurationSource
-
-__all__ = ["page_failed_start"]
 
 
 def page_failed_start(settings: Settings, configuration: ConfigurationSource, cause: str) -> None:

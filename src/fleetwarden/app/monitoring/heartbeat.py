@@ -1,13 +1,9 @@
 """A dead man's switch: an outside monitor alerts when the requests stop."""
 
-from __future__ import annotations
-
 import httpx2
 import structlog
 
 from fleetwarden.domain.health import FleetHealthEvidence
-
-__all__ = ["send_heartbeat"]
 
 TIMEOUT_S = 5.0
 log = structlog.get_logger(__name__)

@@ -1,7 +1,5 @@
 """Schedules the checks of the store and the disk and, if they are configured, the heartbeat and the trace export."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -19,7 +17,6 @@ from fleetwarden.store.timekeeper import timekeeper_of
 if TYPE_CHECKING:
     from fleetwarden.app.monitoring.traces import ActionTraces
 
-__all__ = ["SelfMonitoring"]
 
 CHECK_INTERVAL_S = 5.0
 

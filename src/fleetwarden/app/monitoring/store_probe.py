@@ -3,16 +3,12 @@
 The probe can hang with the store, so its state is read from other threads, and an overdue probe counts as failed.
 """
 
-from __future__ import annotations
-
 from threading import Lock
 
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
-
-__all__ = ["StoreProbe"]
 
 FACT = "plane.write_probe"
 TIMEOUT_S = 10.0

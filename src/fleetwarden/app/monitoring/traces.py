@@ -4,8 +4,6 @@ Spans are built from the stored records, so a trace survives an approval that ta
 action path never waits for a collector.
 """
 
-from __future__ import annotations
-
 from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.resources import Resource
 from opentelemetry.sdk.trace import TracerProvider
@@ -16,8 +14,6 @@ from fleetwarden.app.listing import Tail
 from fleetwarden.domain.actions import ActionDecision, ActionExecution
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["ActionTraces"]
 
 PATH = "/v1/traces"
 

@@ -1,7 +1,5 @@
 """Notification status and test messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
@@ -20,8 +18,6 @@ from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, TargetCount
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.layout import message_of, signature
-
-__all__ = ["NotificationOperations", "failing_targets", "message_view"]
 
 
 def failing_targets(tx: Tx) -> list[str]:

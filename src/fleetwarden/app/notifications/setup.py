@@ -3,8 +3,6 @@
 Each target is served on its own thread, so one that fails or hangs blocks neither a pass nor other targets.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -28,8 +26,6 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.notifications.grouping import Delivery
 from fleetwarden.domain.notifications.parser import TARGETS_MAX
 from fleetwarden.ports.notices import Channel
-
-__all__ = ["MESSAGES", "Notifications"]
 
 MESSAGES = "messages"
 EVERY_S = 5.0

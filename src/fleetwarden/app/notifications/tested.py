@@ -1,11 +1,7 @@
 """Remember which targets have failed a test message, so that `status` and `doctor` can report them."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.ports.notices import Channel, Message
-
-__all__ = ["CheckedChannel"]
 
 
 class CheckedChannel:

@@ -5,8 +5,6 @@ FLEET_ACTUATOR, signal providers in FLEET_SIGNAL_PROVIDER, playbooks in FLEET_PL
 Load errors name the plugin and its package.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
 from typing import Any
@@ -17,23 +15,6 @@ from fleetwarden.app.plugins.injection import Injected
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.system import Notifier
-
-__all__ = [
-    "ACTUATORS",
-    "GROUPS",
-    "NOTIFIERS",
-    "OBSERVERS",
-    "PLAYBOOKS",
-    "SIGNAL_PROVIDERS",
-    "SUBSTRATES",
-    "Found",
-    "found",
-    "installed",
-    "load",
-    "notifier",
-    "signal_provider",
-    "with_installed",
-]
 
 log = structlog.get_logger(__name__)
 ACTUATORS = "fleetwarden.actuators"

@@ -3,8 +3,6 @@
 The `Plane` constructor is the primary interface. These setters serve deployments that start through the command line.
 """
 
-from __future__ import annotations
-
 import time
 from threading import Lock
 
@@ -18,20 +16,6 @@ from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.system import Notice, Notifier
-
-__all__ = [
-    "Injected",
-    "injected",
-    "readable",
-    "reset",
-    "send_notification",
-    "set_default_notifier",
-    "set_drain_provider",
-    "set_fleet_actuator",
-    "set_fleet_observer",
-    "set_scaling_signal_provider",
-]
-
 
 log = structlog.get_logger(__name__)
 

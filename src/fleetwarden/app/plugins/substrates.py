@@ -1,7 +1,5 @@
 """The known substrate providers: built in, and installed in the entry-point group `fleetwarden.substrates`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from fleetwarden.adapters.substrates.docker.provider import DockerProvider
@@ -12,8 +10,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.registry.service import DECLARED
 from fleetwarden.ports.substrates import SubstrateProvider
-
-__all__ = ["BUILT_IN", "autoscaler_manifest", "check_count", "providers"]
 
 BUILT_IN: Mapping[str, SubstrateProvider] = {
     ProcessProvider.name: ProcessProvider(),

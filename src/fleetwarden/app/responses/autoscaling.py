@@ -1,14 +1,10 @@
 """Response types for scale intents and autoscaler status."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Json, Time
 from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.lifecycles import IntentState
-
-__all__ = ["Evaluation", "Intent"]
 
 
 class Intent(TypedDict):

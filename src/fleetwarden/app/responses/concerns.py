@@ -1,14 +1,10 @@
 """Response types for concerns."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.concerns import Topic
 from fleetwarden.domain.next_steps import Verb
-
-__all__ = ["Concern", "ConcernStep", "Concerns"]
 
 
 class ConcernStep(TypedDict):

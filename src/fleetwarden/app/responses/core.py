@@ -1,7 +1,5 @@
 """Response types of the core routes."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, NotRequired, TypedDict
 
 from fleetwarden.app.responses.autoscaling import Evaluation, Intent
@@ -15,35 +13,6 @@ from fleetwarden.domain.fleet import DesiredState, InstanceStatus, Mode, Presenc
 from fleetwarden.domain.health import HealthStatus
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState, WorkState
 from fleetwarden.domain.policy.external import ExternalState
-
-__all__ = [
-    "Action",
-    "Answered",
-    "Approval",
-    "Decision",
-    "Execution",
-    "ExecutionWithHistory",
-    "Explanation",
-    "Freeze",
-    "FreezeStatus",
-    "Health",
-    "Journal",
-    "Override",
-    "Overview",
-    "PageOf",
-    "Policy",
-    "Preview",
-    "ProblemDetails",
-    "Proposed",
-    "Report",
-    "Service",
-    "Services",
-    "Status",
-    "Stopping",
-    "Token",
-    "TokenWithSecret",
-    "Work",
-]
 
 VoteDecision = Literal["approved", "denied"]
 VoteOutcome = Literal["granted", "rejected", "noted"]

@@ -1,14 +1,9 @@
 """Response type for events."""
 
-from __future__ import annotations
-
 from typing import Any, TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.events.model import EventClass, Phase, Severity
-
-__all__ = ["Event"]
-
 
 _Classified = TypedDict("_Classified", {"class": EventClass})
 

@@ -1,13 +1,9 @@
 """Field types that the responses share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Any, TypedDict
 
 from fleetwarden.domain.blocks import Cause
-
-__all__ = ["Block", "Json", "Time"]
 
 
 class _DateTime:

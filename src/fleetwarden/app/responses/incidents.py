@@ -1,14 +1,10 @@
 """Response types for incidents."""
 
-from __future__ import annotations
-
 from typing import Literal, TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.incidents.model import IncidentKind, Remedy
 from fleetwarden.domain.next_steps import Verb
-
-__all__ = ["AffectedService", "Incident", "IncidentDetail", "IncidentStep", "TimelineEntry"]
 
 
 class IncidentStep(TypedDict):

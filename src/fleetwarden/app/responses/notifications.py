@@ -1,13 +1,9 @@
 """Response types for notifications. Target URLs are never included."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.notifications.grouping import DeliveryState
-
-__all__ = ["Notify", "Sent", "SentLine", "TestSent"]
 
 
 class SentLine(TypedDict):

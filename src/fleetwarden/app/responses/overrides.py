@@ -1,14 +1,10 @@
 """Response types for overrides, drift, the plan and service history."""
 
-from __future__ import annotations
-
 from typing import Literal, NotRequired, TypedDict
 
 from fleetwarden.app.responses.fields import Block, Json, Time
 from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignState
-
-__all__ = ["ForeignAnswer", "ForeignChange", "History", "Plan", "ServiceOverride"]
 
 Would = Literal["act", "ask", "wait", "deny", "later", "hold"]
 EndedHow = Literal["cleared", "expired", "replaced"]

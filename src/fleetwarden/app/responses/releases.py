@@ -1,14 +1,10 @@
 """Response types for the history of a service's releases."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.releases.history import Origin
-
-__all__ = ["ReleaseEntry", "SettingChange"]
 
 
 class SettingChange(TypedDict):

@@ -1,14 +1,10 @@
 """Response types for rollouts, watches and quarantines."""
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.watches.watch import OnFail, Sight, WatchStatus
-
-__all__ = ["Quarantine", "RevisionCount", "Rollout", "RolloutState", "Watch"]
 
 
 class Probe(TypedDict):

@@ -1,10 +1,6 @@
 """The response that explains the gate's ruling on a request."""
 
-from __future__ import annotations
-
 from typing import Any, TypedDict
-
-__all__ = ["ExplainedRuling", "ImpliedKind"]
 
 
 class ImpliedKind(TypedDict):

@@ -1,12 +1,8 @@
 """Response types for the stored copies of a service's data."""
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
-
-__all__ = ["Snapshot", "SnapshotFile", "SnapshotFiles", "Snapshots", "TakenSnapshot"]
 
 
 class Snapshot(TypedDict):

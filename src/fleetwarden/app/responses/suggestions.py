@@ -1,10 +1,6 @@
 """Responses for policy suggestions."""
 
-from __future__ import annotations
-
 from typing import Literal, TypedDict
-
-__all__ = ["PatchEffect", "PolicyFinding", "PolicyReplay", "PolicySuggestions", "SuggestionReport"]
 
 
 class PolicyFinding(TypedDict):

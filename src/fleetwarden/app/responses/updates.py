@@ -1,7 +1,5 @@
 """Response types for the services that follow a registry."""
 
-from __future__ import annotations
-
 from typing import NotRequired, TypedDict
 
 from fleetwarden.app.responses.fields import Time
@@ -10,8 +8,6 @@ from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.changes import Result
 from fleetwarden.domain.updates.holds import HoldCause
 from fleetwarden.domain.updates.model import Choice, UpdateState
-
-__all__ = ["Chosen", "RecentUpdate", "Update", "UpdateHold", "Updates"]
 
 
 class UpdateHold(TypedDict):

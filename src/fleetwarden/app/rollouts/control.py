@@ -1,7 +1,5 @@
 """An operator's commands for a running rollout. Each only changes its record; the controller acts on that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -37,8 +35,6 @@ from fleetwarden.domain.rollouts.stalls import describe_data, stall_accepted
 from fleetwarden.domain.watches.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["COMMANDS", "RolloutControl"]
 
 COMMANDS = ("pause", "resume", "promote", "abort", "accept")
 _EVERY_REPLICA = 1_000_000

@@ -3,8 +3,6 @@
 Each change is one transaction with a journal entry that records who and why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from fleetwarden.app.actions.freezes import REASON_MAX
@@ -30,8 +28,6 @@ from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.watches.watch import DeployWatch, Probe, Quarantine
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.outputs import in_full
-
-__all__ = ["QuarantineOperations", "quarantine_view", "watch_view"]
 
 
 def watch_view(watch: DeployWatch) -> responses.Watch:

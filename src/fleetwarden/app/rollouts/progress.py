@@ -1,7 +1,5 @@
 """The progress of a service's latest rollout, whoever made it, from its first proposal to the end of its watch."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -32,8 +30,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
 from fleetwarden.wording.outputs import in_full
 from fleetwarden.wording.progress import activity, is_paused
-
-__all__ = ["RolloutProgress"]
 
 RECORDS_READ = 200
 PROPOSAL_WAIT: Micros = 15 * SECOND  # then `done` no longer waits for a rollback's proposal, which a freeze may defer

@@ -1,7 +1,5 @@
 """Wiring for the watches that monitor a service after an action."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.adapters.front_door import request_all
@@ -15,8 +13,6 @@ from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.controllers.watches.scale_back import ScaleBackFollowUp
 from fleetwarden.controllers.watches.watcher import DeployWatches, WatchDefaults
 from fleetwarden.domain.actions import LeaseFence
-
-__all__ = ["Rollouts"]
 
 STEP_S = 1.0  # poll interval for due steps
 

@@ -1,7 +1,5 @@
 """List, take, read and remove the stored copies of a service's data. A restore is a rollback."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -19,8 +17,6 @@ from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import LEFT_OUT, Snapshot, snapshot_id
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.substrates import SnapshotKeeper
-
-__all__ = ["SnapshotOperations"]
 
 
 class SnapshotOperations:

@@ -5,8 +5,6 @@ is an error that gives its name, location and reason; it never falls back to the
 features accept only their default. Secrets print as asterisks and never appear in messages.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 An unreadable file is reported by name, never by content, and the last valid secret stays in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 
@@ -12,8 +10,6 @@ import structlog
 
 from fleetwarden.app.settings.secret_files import read_secret
 from fleetwarden.domain.errors import FleetError
-
-__all__ = ["AdminTokenFile", "StoreAddress"]
 
 log = structlog.get_logger(__name__)
 

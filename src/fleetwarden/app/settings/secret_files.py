@@ -1,10 +1,6 @@
 """Secrets in files, as from secret managers and containers. Every secret setting NAME can be given as NAME_FILE."""
 
-from __future__ import annotations
-
 from pathlib import Path
-
-__all__ = ["FILE_SUFFIX", "SECRET_BYTES_MAX", "read_secret"]
 
 FILE_SUFFIX = "_FILE"
 SECRET_BYTES_MAX = 16_384  # a CI job's OIDC token can have several kilobytes

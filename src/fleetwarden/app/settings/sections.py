@@ -1,24 +1,11 @@
 """The sections of `Settings` that belong to one capability each."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, SecretStr
 
 from fleetwarden.app.settings import validators
-
-__all__ = [
-    "ApprovalSettings",
-    "CircuitBreakerSettings",
-    "EventSettings",
-    "ExternalSettings",
-    "LabelSettings",
-    "NotificationSettings",
-    "ScalingSettings",
-    "SignOnSettings",
-]
 
 Finite = Annotated[float, Field(allow_inf_nan=False)]
 

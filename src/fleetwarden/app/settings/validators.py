@@ -1,29 +1,11 @@
 """Validators for setting values. They raise ValueError with the expected form, and never echo a secret."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import Protocol
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
 from fleetwarden.domain.parsing.spellings import as_hours, as_list, as_time_of_day
 from fleetwarden.domain.registry.labels import HEAL, UPDATE
-
-__all__ = [
-    "ACTUATORS",
-    "WEAK_TOKEN_CHARACTERS",
-    "actuators",
-    "fleet_name",
-    "host",
-    "hours",
-    "long_enough",
-    "lower",
-    "networks",
-    "otel_installed",
-    "store_url",
-    "web_url",
-    "words",
-]
 
 ACTUATORS = ("dryrun", "process", "docker", "kubernetes")  # listed here so that settings import no provider
 SPELLINGS = {"k8s": "kubernetes", "dry_run": "dryrun", "dry-run": "dryrun"}

@@ -4,8 +4,6 @@ The kernel lock, not a file's existence, shows whether a plane is running. The f
 secrets are written atomically with mode 0600.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess
@@ -24,23 +22,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.sqlite.lock import Ownership, lock_holder
 from fleetwarden.store.urls import sqlite_path
-
-__all__ = [
-    "Announcement",
-    "RunningPlane",
-    "database_file",
-    "forget_token",
-    "keep_self_signed",
-    "keep_token",
-    "kept_token",
-    "ledger_key_file",
-    "prepare_data_folder",
-    "refuse_another_folder",
-    "running_plane",
-    "system_clock",
-    "token_file",
-    "write_secret",
-]
 
 TOKEN_FILE = "admin.token"  # noqa: S105  a file's name
 TOKEN_BYTES_MAX = 4096

@@ -1,7 +1,5 @@
 """Names a full disk as the cause of a failure. SQLite often reports it only as an I/O error, without a path."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -11,8 +9,6 @@ from fleetwarden.adapters.disk import disk_space
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.store.urls import sqlite_path
-
-__all__ = ["DiskFull", "naming_a_full_disk"]
 
 FULL_BYTES = 1 << 20
 

@@ -4,8 +4,6 @@ The data folder records the newest journal entry that it has seen.  A store that
 revocations and spent budgets, so it is treated like a restored backup: frozen until an admin releases it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 
@@ -15,8 +13,6 @@ from fleetwarden.controllers.maintenance.epochs import begin_restored
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.ports.stores import JournalEntry, Page, Store, Tx
-
-__all__ = ["HighWaterMark"]
 
 
 class HighWaterMark:

@@ -1,7 +1,5 @@
 """Prepare a host that has had a store of its own for its first start on a shared store."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 from pathlib import Path
@@ -20,8 +18,6 @@ from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.backup.restore import moved_away
 from fleetwarden.store.factory import open_store
-
-__all__ = ["join_store"]
 
 
 def join_store(settings: Settings, store: Store, clock: Clock) -> None:

@@ -4,8 +4,6 @@ These work directly on the store, and of the file operations only backup can run
 starts frozen in a new epoch until an admin releases it. Every migration takes a backup first.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -30,15 +28,15 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.backup import archive
 from fleetwarden.store.backup import restore as backup_restore
 from fleetwarden.store.backup.archive import Manifest
-from fleetwarden.store.factory import open_store, sqlite_path
+from fleetwarden.store.factory import open_store
 from fleetwarden.store.schema import REVISIONS
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
+from fleetwarden.store.urls import sqlite_path
 
 if TYPE_CHECKING:
     from fleetwarden.store.postgresql.engine import PostgresqlStore
     from fleetwarden.store.sqlite.engine import SqliteStore
 
-__all__ = ["EpochOperations", "Storage", "open_migrated"]
 
 FOLDER = "backups"
 Item = dict[str, JsonValue]

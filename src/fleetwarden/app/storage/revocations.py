@@ -4,8 +4,6 @@ The data folder keeps a record of every token. A restored token that neither thi
 may have been revoked, so it is suspended.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from threading import Lock
@@ -22,8 +20,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Fate", "Restored", "TokenRecord", "apply_fates", "fates_in", "merged"]
 
 log = structlog.get_logger(__name__)
 FILE = "tokens.json"

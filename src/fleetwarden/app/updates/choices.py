@@ -3,8 +3,6 @@
 Each is one transaction under the admission lock, with a journal entry that records who and why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
@@ -24,8 +22,6 @@ from fleetwarden.domain.updates.holds import Hold, HoldCause, applying
 from fleetwarden.domain.updates.lifecycle import after_hold, after_lift
 from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Quarantines", "UpdateChoices"]
 
 _LISTED = "to see what follows a registry, and its new images: fleetwarden updates"
 

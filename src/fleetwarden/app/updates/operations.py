@@ -1,7 +1,5 @@
 """List updates and ask for a check. Needs only a store."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
@@ -17,8 +15,6 @@ from fleetwarden.domain.updates.changes import available_change, recent_deploys,
 from fleetwarden.domain.updates.holds import Hold, HoldCause, applying
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["UpdateOperations", "UpdateStates", "update_problems"]
 
 PROBLEMS_SHOWN = 5
 RECENT_SHOWN = 20

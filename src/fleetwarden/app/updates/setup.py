@@ -1,7 +1,5 @@
 """Wiring for the services that follow a registry."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 
@@ -17,8 +15,6 @@ from fleetwarden.controllers.updates.controller import CADENCE, UpdateController
 from fleetwarden.controllers.updates.poller import RepositoryPoller
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.parsing.spellings import as_list
-
-__all__ = ["Updates"]
 
 EVERY_S = 5.0
 

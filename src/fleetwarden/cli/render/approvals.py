@@ -1,7 +1,5 @@
 """Render approvals from API responses: the request, requester, expiry, reason and effect."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +13,6 @@ from fleetwarden.presentation.times import ago, localised, shown
 if TYPE_CHECKING:
     from fleetwarden.app.responses import core
 
-__all__ = ["changes", "show_approval", "show_approvals"]
 
 Item = Mapping[str, Any]
 

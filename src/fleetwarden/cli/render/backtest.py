@@ -1,7 +1,5 @@
 """Render a backtest comparison: summary table, replica counts over time and scaling actions."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from fleetwarden.cli.terminal import Screen
@@ -10,8 +8,6 @@ from fleetwarden.lab.backtest import Backtest
 from fleetwarden.lab.comparison import Comparison
 from fleetwarden.lab.report import lines, span_words
 from fleetwarden.presentation.times import instant_of, shown
-
-__all__ = ["show"]
 
 BARS = " ▁▂▃▄▅▆▇█"
 BARS_SHOWN = 60

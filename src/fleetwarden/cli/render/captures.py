@@ -1,7 +1,5 @@
 """Render captured evidence, replica logs and version history from API responses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,8 +8,6 @@ from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.releases.names import named
 from fleetwarden.presentation.labels import setting_change, status_word
 from fleetwarden.presentation.times import localised, shown
-
-__all__ = ["show_captured", "show_output", "show_versions"]
 
 Item = Mapping[str, Any]
 

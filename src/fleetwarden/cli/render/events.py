@@ -1,15 +1,11 @@
 """Render an event's remediation log: one row per step, with its full result and related ids."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import TONES, act
 from fleetwarden.presentation.times import localised, shown, spelled
-
-__all__ = ["show_log"]
 
 Item = Mapping[str, Any]
 _IDS = ("decision", "action", "approval", "failure_gap")

@@ -3,8 +3,6 @@
 Every id shown is accepted by a command.  A signal without a value shows the reason, never 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +16,6 @@ if TYPE_CHECKING:
     from fleetwarden.app.responses import core
     from fleetwarden.app.responses.autoscaling import Evaluation
 
-__all__ = ["limit_rows", "show_explanation", "show_scaling"]
 
 Item = Mapping[str, Any]
 _WITHOUT_A_COUNT = frozenset({"skip_metrics", "skip_unobserved", "skip_unknown", "skip_down", "not_asked"})

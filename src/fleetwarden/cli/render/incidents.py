@@ -1,7 +1,5 @@
 """Incidents in the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -9,8 +7,6 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.times import ago, localised, zoned
-
-__all__ = ["show_incident", "show_incidents", "show_open"]
 
 _TONES = {"open": "bad", "recovering": "warn", "resolved": "good"}
 Item = Mapping[str, Any]

@@ -1,7 +1,5 @@
 """Render overrides, the plan and service history. Steps that would not execute are never shown as done."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +11,6 @@ from fleetwarden.presentation.times import localised, parsed, shown
 if TYPE_CHECKING:
     from fleetwarden.app.responses import overrides
 
-__all__ = ["override_words", "show_history", "show_overrides", "show_plan"]
 
 _WOULD = {
     "act": "would be done",

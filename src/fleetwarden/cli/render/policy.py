@@ -1,7 +1,5 @@
 """Render `policy explain` and `policy test` as text or JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any
@@ -12,7 +10,6 @@ from fleetwarden.presentation.labels import counted, verdict_word
 if TYPE_CHECKING:
     from fleetwarden.app.config.policy_test import Tried
 
-__all__ = ["Basis", "show_explained", "show_tried"]
 
 _LEFT_OUT = "implied kinds, freezes, used budgets and backoff are not considered."
 

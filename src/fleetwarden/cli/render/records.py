@@ -1,7 +1,5 @@
 """Render lists as tables, and single records in full, from API responses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -15,7 +13,6 @@ from fleetwarden.presentation.times import ago, localised, parsed, shown
 if TYPE_CHECKING:
     from fleetwarden.app.responses import autoscaling, core, events, notifications, overrides, rollouts
 
-__all__ = ["LAYOUTS", "Layout", "show_list", "show_record"]
 
 Item = Mapping[str, Any]
 Row = Callable[[Any, Any], Sequence[object]]

@@ -1,15 +1,11 @@
 """Render shadow reports from API responses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.labels import counted
 from fleetwarden.presentation.times import shown, spelled
-
-__all__ = ["show_report", "show_reports"]
 
 Item = Mapping[str, Any]
 _HOW = "it requires mode: observe, or controller_mode: external_hpa or external_keda"

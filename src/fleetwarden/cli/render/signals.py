@@ -1,13 +1,9 @@
 """Render signal readings, one row per service and signal. Missing data shows its reason, never 0."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-
-__all__ = ["show_readings"]
 
 HEAD = ("SIGNAL", "SERVICE", "VALUE", "UNIT", "AGE", "SOURCE", "DETAIL")
 

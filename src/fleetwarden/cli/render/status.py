@@ -3,8 +3,6 @@
 Everything actionable is shown. A dry run or unknown outcome is never presented as done.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
@@ -27,7 +25,6 @@ from fleetwarden.presentation.times import ago, localised, parsed, shown, spelle
 if TYPE_CHECKING:
     from fleetwarden.app.responses import core
 
-__all__ = ["first_line", "last_action", "pid_of", "show_one", "show_status", "why"]
 
 HEAD: tuple[str, ...] = ("SERVICE", "STATE", "READY", "VERSION", "SCALING", "LAST ACTION", "REASON")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")

@@ -4,8 +4,6 @@ Only services observed ready get a check mark. Pending, denied and slow ones sho
 command works as printed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -20,16 +18,6 @@ from fleetwarden.presentation.times import localised, parsed
 if TYPE_CHECKING:
     from fleetwarden.app.responses import core
 
-__all__ = [
-    "LINES_MAX",
-    "outcome_of",
-    "settled",
-    "show_activity",
-    "show_banner",
-    "show_console",
-    "show_outcome",
-    "show_tries",
-]
 
 Item = Mapping[str, Any]
 Command = Callable[[str], str]

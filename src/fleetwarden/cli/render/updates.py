@@ -1,7 +1,5 @@
 """Updates in the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -12,8 +10,6 @@ from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
 from fleetwarden.presentation.times import localised, shown, since
-
-__all__ = ["show_updates"]
 
 Item = Mapping[str, Any]
 

@@ -4,16 +4,12 @@ A batch is decided under the admission lock, so uses change only through the bat
 the cache. It must not outlive its transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.policy.budgets import ACCOUNT, Accounts, Use, Wave
 from fleetwarden.ports.stores import DecisionDraft, Tx
-
-__all__ = ["BudgetCache", "ExcludingUses", "WithUses"]
 
 NOT_NUMBERED = 0  # placeholder for a decision of this transaction that has no number yet
 EXCLUDED_MAX = 1000

@@ -1,7 +1,5 @@
 """Admission limits for callers with their own rules, so that one in a loop fills neither the queue nor the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -12,8 +10,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.policy.budgets import ACCOUNT
 from fleetwarden.domain.policy.engine import PENDING, Ruling
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["DENIALS_MAX", "account_of_approval", "recent_denials", "same_denial", "slot_denial", "yields_to"]
 
 DENIALS_MAX = 100  # recorded per caller within DENIALS_WINDOW
 DENIALS_WINDOW: Micros = 3600 * SECOND

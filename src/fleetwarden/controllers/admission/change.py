@@ -1,7 +1,5 @@
 """The change that a request makes: its revision and its effects, completed from the service's history."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import takewhile
 
@@ -19,8 +17,6 @@ from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.releases.rollback import Target, revision_named, stable
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["Change", "change_of", "is_first_start", "removed_twin"]
 
 
 class Change(Record, gc=False):

@@ -4,8 +4,6 @@ It takes the lock, checks the lease and reads the effective configuration itself
 inputs. It must not outlive its transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from functools import cached_property
@@ -54,6 +52,7 @@ from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, 
 from fleetwarden.domain.policy.document import account_of, caller_rules, deciding_rule, general_rule, pending_limit
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.explain import Considered, explain
+from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.releases.applications import application_of, request_of_member
@@ -63,8 +62,6 @@ from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.sentences import prose
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Freeze, Tx
-
-__all__ = ["Lock", "PolicyContext", "PolicyInputs"]
 
 BROKEN_GLASS = frozenset({"window"})  # waived along with freezes; the engine passes rate limits
 FREEZES_NAMED = 3  # in a denial; `freeze status` names all
@@ -463,8 +460,7 @@ class PolicyContext:
     def _rules(self) -> Sequence[Rule]:
         """The active policy overrides. Raises Misconfigured if one is invalid."""
         stored = [
-            policies.read_override(override.id, override.rule, active=override.active)
-            for override in self.tx.overrides.all()
+            read_override(override.id, override.rule, active=override.active) for override in self.tx.overrides.all()
         ]
         return [rule for rule in stored if rule is not None]
 
@@ -500,7 +496,7 @@ class PolicyContext:
         finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
         version = str(request.params.get("version") or request.params.get("image") or "")
         service = services.get(request.target) or Service(name=request.target)
-        deciding = policies.deciding_rule(policy, self._rules, request)
+        deciding = deciding_rule(policy, self._rules, request)
         general = general_rule(policy, self._rules, request) if deciding and deciding.per_caller else None
         for rule in (deciding, general, *caller_rules(policy, self._rules, request).rules, *finals):
             required = rule.verified_on if rule is not None and rule.matches(request) else None

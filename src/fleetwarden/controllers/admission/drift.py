@@ -5,8 +5,6 @@ service is skipped while one of our actions is open or may still take effect, to
 reverted here: held drift is layered over the desired state for the next pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from threading import Lock
@@ -48,16 +46,6 @@ from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.desired import ForeignDraft
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = [
-    "BATCH_MAX",
-    "REMOVED_BLOCK",
-    "DriftDetector",
-    "drift_reason",
-    "expire_overrides",
-    "is_settled",
-    "record_baseline",
-]
 
 log = structlog.get_logger(__name__)
 ACTOR = "reconciler"

@@ -4,8 +4,6 @@ There is one approval per kind and target, however many events lead to it.  A fo
 notified, because a grant could not be executed.  Granting a failure-gap proposal acknowledges it and executes nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -21,8 +19,6 @@ from fleetwarden.domain.notices import Notice, Told, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["Escalated", "escalate_failure_gap", "escalate_for_approval"]
 
 CODE = "escalated"
 

@@ -6,8 +6,6 @@ authorisation; nothing is passed in memory. The gate neither observes nor acts, 
 decision is a recorded denial.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 
@@ -52,20 +50,6 @@ from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.releases.risks import approval_obstacle
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import ApprovalDraft, DecisionDraft, OutboxDraft, Store, Tx
-
-__all__ = [
-    "REBUILD_SPAN",
-    "REPEAT_AFTER",
-    "Admission",
-    "AdmissionResult",
-    "DeferralCheck",
-    "Gate",
-    "charge",
-    "draft_of",
-    "precheck",
-    "repeated_denial",
-    "request_approval",
-]
 
 REPEAT_AFTER: Micros = 3600 * SECOND  # interval for re-recording an unchanged denial
 REBUILD_SPAN: Micros = 86_400 * SECOND  # how far back a missing execution row could still block an action

@@ -4,8 +4,6 @@ Checks only read. The first block wins, and the stage decides what to write abou
 controllers that wait before they propose run the list of the stage that they predict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Flag, auto
@@ -46,8 +44,6 @@ from fleetwarden.domain.releases.restoring import cannot_restore
 from fleetwarden.domain.releases.rollback import obsolete
 from fleetwarden.domain.rollouts.coexistence import may_proceed
 from fleetwarden.ports.intents import IntentRow
-
-__all__ = ["CHECKS", "IntentLimits", "Stage", "Subject", "busy_with", "first_block", "postponed"]
 
 
 class Stage(Flag):

@@ -4,14 +4,10 @@ Handling a request changes only rows of its own target and key, so the rows of t
 that occurs more than once is not read ahead. An instance must not outlive its transaction.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["ReadAhead"]
 
 
 class _Lookup[Row]:

@@ -4,8 +4,6 @@ Those are for a release by another tool, such as Helm or `docker compose up`, fo
 and for a failed one that has recovered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
@@ -40,8 +38,6 @@ from fleetwarden.domain.watches.serving import awaits_port
 from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, Findings, OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.watches import WatchDraft
-
-__all__ = ["ReleaseDetector"]
 
 REPORTED_WITHIN: Micros = 60 * SECOND
 NEXT_DEPLOY_WITHIN: Micros = 30 * SECOND  # of a cancelled rollout, whose replicas are judged if none follows

@@ -5,8 +5,6 @@ for each service that should scale. It has no access to an actuator, and never t
 one. Every unscaled service gets a reason, and one service's fault does not affect the others.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from threading import Lock
@@ -17,7 +15,8 @@ import structlog
 
 from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
-from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter, WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.intent_batch import WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.autoscaler.lost_signals import LostSignalNotifier
 from fleetwarden.controllers.autoscaler.missing_replicas import MissingReplicaDetector
 from fleetwarden.controllers.autoscaler.proposals import ProposalBuilder, Refusal, ScaleCandidate
@@ -33,7 +32,8 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.lagging_means import LaggingMeans
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, Ints, TrackingState
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.errors import FleetError
@@ -45,8 +45,6 @@ from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, Sa
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["CADENCE", "Autoscaler"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_autoscaler"

@@ -4,8 +4,6 @@ Query text is stored once, by digest, and a decision carries only a bounded summ
 share one text and query, which keeps fleet-wide scaling cheap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.signals.model import AGE_MAX_S, Definition, NoSample, Re
 from fleetwarden.domain.signals.pages import SignalDecisionEvidence, SignalSummary
 from fleetwarden.domain.signals.query import SignalQuery
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["EvidenceBuilder", "QuerySnapshots"]
 
 Declared = Callable[[str, str], Definition | None]
 KEPT_MAX = 4_096  # cache size; a miss costs one statement

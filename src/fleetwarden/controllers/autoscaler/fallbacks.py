@@ -1,7 +1,5 @@
 """Raise a service's minimum to its `fallback` while one of its scaling signals is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np
@@ -9,8 +7,6 @@ import numpy as np
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import NoSample, Reading, SampleFault
-
-__all__ = ["Fallbacks", "rows_without_signal"]
 
 _UNUSABLE = 1  # in the column `fault`
 

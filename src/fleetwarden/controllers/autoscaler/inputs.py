@@ -3,8 +3,6 @@
 Unobserved services and rejected samples are marked, and their reasons are kept alongside for display.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
@@ -12,7 +10,8 @@ import msgspec
 from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
 from fleetwarden.domain.autoscaling import averages
 from fleetwarden.domain.autoscaling.lagging_means import LaggingMeans
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts, Words
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Verdicts, Words
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import Ints, TrackingState
 from fleetwarden.domain.fleet import DesiredState, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
@@ -39,8 +38,6 @@ from fleetwarden.domain.signals.validation import (
     looks_like_percent,
     use_of,
 )
-
-__all__ = ["OF_THE_SOURCE", "Declared", "TickInputs", "collect_inputs"]
 
 Declared = Callable[[str, str], Definition | None]  # looks up a definition by service and signal
 _STATUS = {

@@ -4,8 +4,6 @@ Inputs are read once per batch, in its transaction. A refused proposal creates n
 stays proposed. A pending approval is not replaced on every new sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 
@@ -36,8 +34,6 @@ from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.intents import IntentRow, NextRevision
 from fleetwarden.ports.stores import DecisionDraft
-
-__all__ = ["IntentBatch", "ScaleProposal", "WriteResult", "WriteStatus"]
 
 
 class WriteStatus(StrEnum):

@@ -5,8 +5,6 @@ approval request and intent. It writes no authorisation: an accepted intent is a
 execute.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.controllers.admission.context import Lock, PolicyInputs
@@ -30,8 +28,6 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["INTENT_MAX_AGE_S", "IntentWriter", "ScaleProposal", "WriteResult", "WriteStatus"]
 
 INTENT_MAX_AGE_S = 300.0  # default limit on how long an accepted intent may wait for execution
 

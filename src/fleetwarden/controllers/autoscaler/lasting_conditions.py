@@ -3,8 +3,6 @@
 The timers are in memory, so a condition that ends in time writes nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
@@ -17,14 +15,12 @@ from fleetwarden.controllers.autoscaler.status import TickSnapshot
 from fleetwarden.controllers.state import concerns
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.concerns import Concern, Topic
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["LastingCondition"]
 
 LASTING: Final[Micros] = 300 * SECOND  # before a condition is notified, and before it counts as over
 NOTICES_MAX: Final = 64  # per tick

@@ -1,7 +1,5 @@
 """Notify once when a service's scaling signal stays unusable. The outage of a source is one notification for all."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -11,15 +9,13 @@ from fleetwarden.controllers.autoscaler.lasting_conditions import LastingConditi
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.controllers.autoscaler.status import TickSnapshot
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.autoscaling.tracking.columns import Reason
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.signals.model import NoSample, Reading
 from fleetwarden.ports.stores import Store
-
-__all__ = ["LostSignalNotifier"]
 
 _NO_EVIDENCE: Final = (Reason.NOT_ASKED, Reason.SKIP_UNOBSERVED, Reason.SKIP_UNKNOWN, Reason.SKIP_DOWN)
 

@@ -5,8 +5,6 @@ the timer nor repeats the notification. A missing observation neither starts nor
 being watched, that watch notifies instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -18,7 +16,8 @@ from numpy.typing import NDArray
 from fleetwarden.controllers.state import concerns
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.parser import NATIVE
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Words
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Words
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import Ints
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.errors import FleetError
@@ -28,8 +27,6 @@ from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["MissingReplicaDetector"]
 
 KEPT_AFTER: Micros = 60 * SECOND  # an ordinary change is over by then, and writes nothing
 TOLD_AFTER: Micros = 600 * SECOND

@@ -4,20 +4,19 @@ Only services that should scale are examined, so a stable fleet costs nothing. E
 autoscaler and bound to the service's declaration, observation and signal values.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder
 from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
-from fleetwarden.controllers.autoscaler.intent_writer import ScaleProposal
+from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts
 from fleetwarden.domain.autoscaling.tracking.rates import next_increase_s, with_rates
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.contract.lifecycle import SignalSummaryRef
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
@@ -27,8 +26,6 @@ from fleetwarden.domain.reconciliation.planner import facts, identity
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import Aggregation, Reading, Sample
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["ProposalBuilder", "Refusal", "ScaleCandidate"]
 
 PERIOD_MAX: Micros = 1800 * SECOND  # the longest period of `behavior`
 

@@ -1,15 +1,11 @@
 """The releases that hold the autoscaler back."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["releases_in_progress"]
 
 
 def releases_in_progress(tx: Tx) -> tuple[Mapping[str, str], Mapping[str, str]]:

@@ -3,15 +3,11 @@
 A report has counts by reason, and verdicts only for services with a proposal or refusal. Quiet ticks are not stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["AutoscaleEvaluation", "AutoscaleVerdict", "ServiceEvaluation", "describe_reason"]
 
 
 class AutoscaleVerdict(Record):

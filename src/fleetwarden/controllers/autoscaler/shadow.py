@@ -5,8 +5,6 @@ comparisons and a liveness mark every few minutes. A run never extends over a lo
 proposed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -16,16 +14,15 @@ import numpy as np
 from fleetwarden.controllers.autoscaler.shadow_runs import SEEN_FACT, in_shadow, last_seen
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.shadow import ShadowRun
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Seen, Verdicts
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Verdicts
 from fleetwarden.domain.autoscaling.tracking.rates import with_rates
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import Ints
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["ShadowRecorder"]
 
 MARK_EVERY: Micros = 300 * SECOND
 CHUNK: Final = 500  # services per write transaction

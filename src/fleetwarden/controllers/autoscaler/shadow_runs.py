@@ -1,7 +1,5 @@
 """The scope, liveness and retention of shadow runs, which also apply with the autoscaler off."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from fleetwarden.domain.autoscaling.parser import NATIVE
@@ -9,8 +7,6 @@ from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.shadows import SHADOW_KEPT
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["SEEN_FACT", "in_shadow", "last_seen", "prune"]
 
 SEEN_FACT: Final = "shadow.seen"
 

@@ -1,7 +1,5 @@
 """Notifies once when a service's scaling limits or its override keep it below what its load needs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -11,12 +9,11 @@ from fleetwarden.controllers.autoscaler.lasting_conditions import LastingConditi
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation
 from fleetwarden.controllers.autoscaler.status import TickSnapshot
 from fleetwarden.domain.actions import LeaseFence
-from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen
+from fleetwarden.domain.autoscaling.tracking.columns import Seen
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.stores import Store
-
-__all__ = ["ShortfallNotifier"]
 
 _CAUSES: Final = {  # by the code of an evaluation
     "at_max": Found.LIMIT_MAX,

@@ -4,26 +4,23 @@ A row is written only when a service's reason, streak or recommended count chang
 Human-readable evaluations are built on demand.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 import numpy as np
 
 from fleetwarden.controllers.autoscaler.inputs import TickInputs
-from fleetwarden.controllers.autoscaler.intent_writer import WriteResult, WriteStatus
+from fleetwarden.controllers.autoscaler.intent_batch import WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.report import ServiceEvaluation, describe_reason
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.cooldown import CooldownView
-from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Reason, Verdicts
+from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import SETTLE_US, TrackingState
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, seconds
 from fleetwarden.domain.signals.model import NoSample, Reading
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["StatusWriter", "TickSnapshot"]
 
 _ANSWERS = {
     WriteStatus.ACCEPTED: "intent_accepted",

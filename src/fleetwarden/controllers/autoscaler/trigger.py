@@ -5,16 +5,12 @@ advances only after that pass, so restarts and leader changes lose nothing. Push
 broadcast wake-up that is not stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Lock
 
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.ports.stores import Store
-
-__all__ = ["AUTOSCALER", "CADENCE", "NEWS", "AutoscaleTrigger"]
 
 CADENCE = "fleet_autoscale_reactive"
 AUTOSCALER = "fleet_autoscaler"

@@ -3,16 +3,12 @@
 It only wakes the autoscaler, which reads and validates the signals itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from fleetwarden.controllers.autoscaler.trigger import AUTOSCALER
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.domain.signals.model import NoSample, Pair, Reading, Sample, SampleFault
-
-__all__ = ["CADENCE", "INTERVAL_S", "ZeroPoller"]
 
 CADENCE: Final = "fleet_autoscale_from_zero"
 INTERVAL_S: Final = 1.0

@@ -1,7 +1,5 @@
 """Page once if the hosts of a fleet keep differing in their settings, and resolve the page when they agree."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.hosts import profiles_of_present
 from fleetwarden.domain.actions import LeaseFence
@@ -9,8 +7,6 @@ from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.hosts import difference, is_lasting
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "CONSEQUENCE", "HostAgreement"]
 
 CADENCE = "host_agreement"
 CONSEQUENCE = "some services may not be repaired or updated until every host has the same settings"

@@ -3,8 +3,6 @@
 A fact holds at most 256 KiB, so the catalog is compressed and split.  One more fact has its digest and number of parts.
 """
 
-from __future__ import annotations
-
 import base64
 import zlib
 from collections.abc import Sequence
@@ -18,8 +16,6 @@ from fleetwarden.domain.hosts import Engine
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, updated
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["StoredCatalog"]
 
 FACT = "discovery_catalog"
 PART_CHARACTERS = 200_000

@@ -4,8 +4,6 @@ A revision writes two journal entries under its cadence's topic: its intent, dec
 outcome. These changes touch no service, so their controller's bounds decide them instead of the action policy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec
@@ -28,8 +26,6 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import JsonValue, digest, plain
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["Revision", "begin", "finish", "latest"]
 
 
 class Revision(Record):

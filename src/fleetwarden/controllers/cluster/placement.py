@@ -8,8 +8,6 @@ A declared host wins, unless another host still reports the service's processes,
 copy. There is no automatic failover, because an unresponsive host may still be running the service.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from itertools import count
@@ -21,8 +19,6 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["PlacedConfiguration"]
 
 
 class PlacedConfiguration:

@@ -4,8 +4,6 @@ Every plane, leader or standby, observes its own host and publishes the result w
 observation. Unobserved services are not published.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 
@@ -22,8 +20,6 @@ from fleetwarden.domain.redaction import redact
 from fleetwarden.domain.registry.catalog import key_of
 from fleetwarden.domain.sentences import clipped
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "Publisher", "published_elsewhere"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "host_observer"

@@ -1,13 +1,9 @@
 """Retire a host, so that the other planes forget its discovered services at once."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.cluster.catalog import StoredCatalog
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["retire"]
 
 SILENT_FOR: Micros = 30 * SECOND  # three missed heartbeats
 

@@ -5,8 +5,6 @@ previous revision was verified. A move takes the lease row's lock, so it waits f
 fences its later ones.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from functools import partial
@@ -25,8 +23,6 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "MOVES_MAX", "ShardPlacement"]
 
 CADENCE = Cadence.SHARD_PLACEMENT.value
 UNIT = "shards"

@@ -4,8 +4,6 @@ A plane is a member while it holds a `plane` lease. It renews its shards but nev
 (FLEET_SHARDS=1) reconciles the whole fleet, so no shard is usable while one leads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count as counter
 
@@ -21,8 +19,6 @@ from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import Lease, Store, Tx
-
-__all__ = ["CADENCE", "ShardLeases", "ShardMember", "host_of"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "shard_membership"

@@ -4,8 +4,6 @@ The pool grows to the depth at once, so that no action waits for a ramp. It shri
 minute, by at most half per revision. The lease is taken only to write a revision, so a quiet pass only reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 
@@ -19,8 +17,6 @@ from fleetwarden.domain.contract.lifecycle import OutcomeEvidence, OutcomeStatus
 from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "SHRINK_AFTER", "WorkerPoolSizer"]
 
 CADENCE = Cadence.AGENT_TOPOLOGY.value
 SHRINK_AFTER: Micros = 60 * SECOND

@@ -4,8 +4,6 @@ The index is built once per configuration snapshot. If the registry is invalid, 
 unrelated typo does not break matching.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from threading import Lock
@@ -19,8 +17,6 @@ from fleetwarden.domain.events.workloads import HasWorkload
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["EventMatcher", "with_open_identity"]
 
 
 class EventMatcher:

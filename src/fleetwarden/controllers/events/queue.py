@@ -4,8 +4,6 @@ A body is stored atomically and acknowledged only after the commit. Sources are 
 delays only itself. When the queue is full, senders are asked to retry; acknowledged events are never dropped.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
@@ -18,8 +16,6 @@ from fleetwarden.domain.errors import FleetError, OutcomeUnknown, Retryable
 from fleetwarden.domain.events.model import FleetEvent
 from fleetwarden.ports.events import Receipt
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["IngestQueue", "Ticket"]
 
 log = structlog.get_logger(__name__)
 BATCH_BODIES: Final = 64

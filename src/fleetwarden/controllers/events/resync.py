@@ -5,8 +5,6 @@ through the normal ingest path. An unreachable source changes nothing. An alert 
 absent from its own source for a while, because a restarted source is initially empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from threading import Lock
 from typing import Final
@@ -22,8 +20,6 @@ from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.ports.alert_sources import AlertSources, Standing
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["CADENCE", "EventResync"]
 
 log = structlog.get_logger(__name__)
 CADENCE: Final = "event_healing"

@@ -3,15 +3,11 @@
 Deletes in small batches to avoid holding the writer. Work items created by events are left alone.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "EventRetention"]
 
 CADENCE: Final = "event_keeping"
 AT_ONCE: Final = 1_000

@@ -7,8 +7,6 @@ free to call the actuator as soon as the commit returns.
 Items are isolated: if a batch is rolled back, or does not start in time, each item runs in a transaction of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from threading import Event, Lock
@@ -18,8 +16,6 @@ import structlog
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import OutcomeUnknown
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["BATCH_MAX", "ROW_WAIT_S", "Batcher", "Wait"]
 
 log = structlog.get_logger(__name__)
 BATCH_MAX = 32

@@ -1,7 +1,5 @@
 """Judge the stop of an application's own databases, which is a part of its deploy or rollback."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -11,8 +9,6 @@ from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.reconciliation.planner import identity
-
-__all__ = ["off_limits"]
 
 
 def off_limits(context: PolicyContext, request: ActionRequest, databases: Mapping[str, str]) -> tuple[str, ...]:

@@ -8,8 +8,6 @@ Each record has its own thread from observation to commit 2. Commits that are du
 so a slow observation or call delays only its own record. After commit 1, a rollout is left to the rollout controller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -51,8 +49,6 @@ from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["CADENCE", "Executor", "ExecutorLimits", "Runner"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "action_executor"

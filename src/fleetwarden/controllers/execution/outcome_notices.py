@@ -1,7 +1,5 @@
 """Report how an action has ended."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.controllers.state import concerns
@@ -16,8 +14,6 @@ from fleetwarden.domain.releases.versions import BACKUP_LATER, SIDE_EFFECT, SUPE
 from fleetwarden.domain.rollouts.report import failure_cause, failure_report, success_report
 from fleetwarden.domain.rollouts.stalls import left_removed
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["notify_of_outcome"]
 
 
 def notify_of_outcome(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Outcome, settled_by: str) -> None:

@@ -9,8 +9,6 @@ checks read. The others need the exclusive lock and a transaction of their own: 
 slot here, a count may take scarce capacity, and a pin changes the desired state. The lock is never upgraded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 
@@ -61,18 +59,6 @@ from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.ports.stores import Tx
-
-__all__ = [
-    "CallPlan",
-    "Candidate",
-    "Preflight",
-    "PreflightResult",
-    "commit_one",
-    "end_approval",
-    "needs_exclusive",
-    "outlives_the_calls",
-    "void_approval",
-]
 
 
 class PreflightResult(StrEnum):

@@ -5,8 +5,6 @@ lease settles it from a fresh observation, or leaves it for manual settlement. S
 exponential backoff up to WAIT_MAX_S, and at once when the registry changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 import structlog
@@ -26,8 +24,6 @@ from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon,
 from fleetwarden.domain.rollouts.steps import STEP_LATENESS_S
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["WAIT_MAX_S", "Recovery", "RecoveryBackoff", "take_over_from"]
 
 WAIT_FIRST_S = 2.0
 WAIT_MAX_S = 60.0

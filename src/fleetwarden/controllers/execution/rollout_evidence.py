@@ -1,7 +1,5 @@
 """The evidence about a rollout besides its replicas: the signals of its checks, and the state of its dependencies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 
@@ -30,8 +28,6 @@ from fleetwarden.domain.signals.model import Pair, Reading, Sample
 from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.domain.watches import checks
 from fleetwarden.ports.configuration import ConfigurationSource
-
-__all__ = ["Evidence", "RolloutEvidence"]
 
 log = structlog.get_logger(__name__)
 DEPENDENCIES_EVERY: Micros = 2 * SECOND

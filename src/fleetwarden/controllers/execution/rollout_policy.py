@@ -1,7 +1,5 @@
 """A running rollout under the declaration and the policy in force, which are checked before each of its steps."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.domain.actions import Kind, Needed, OutboxRecord, Source, Verdict
 from fleetwarden.domain.blocks import Cause
@@ -19,8 +17,6 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["approvers_of", "forbids_rollback", "is_forbidden", "ruling_on", "under_policy"]
 
 _HOLDS = (Cause.FREEZE, Cause.FREEZE_FILE, Cause.RESTORED, Cause.POLICY_ERROR)
 _RECHECKED = frozenset({"tier", "window"})  # the other checks limit how many changes begin

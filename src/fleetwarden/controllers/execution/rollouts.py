@@ -5,8 +5,6 @@ Between steps the record is idle, so repairs and scale-ups of its service go ahe
 that was interrupted is settled after its horizon, and the next one follows from what the substrate then shows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -49,8 +47,6 @@ from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["THREADS", "RolloutController"]
 
 log = structlog.get_logger(__name__)
 THREADS = 8  # for each priority, apart from the executor's

@@ -4,8 +4,6 @@ The outcome, ledger row, approval update, follow-up watch and notice are written
 dated by its outcome, evidence or settlement, never by the start of the call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -43,8 +41,6 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.decisions import noted, notes_from
 from fleetwarden.domain.rollouts.outcomes import outcome_of
 from fleetwarden.ports.stores import ExecutionDraft, Tx
-
-__all__ = ["end_record", "end_rollout", "outbox_end", "unfence"]
 
 _EXECUTION = {
     OutboxState.SUCCEEDED: ExecutionState.EXECUTED,

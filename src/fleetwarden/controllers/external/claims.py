@@ -5,8 +5,6 @@ the record before any side effect. An unreported claim becomes an unknown outcom
 settles. It can never be claimed again.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from fleetwarden.controllers.admission import preconditions
@@ -42,8 +40,6 @@ from fleetwarden.domain.policy.external import (
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import DecisionDraft, OutboxDraft, Store, Tx
-
-__all__ = ["ClaimService", "ExternalAction", "read_external"]
 
 _OPEN = frozenset({ExternalState.RUNNING, ExternalState.RECOVERY_PENDING})
 

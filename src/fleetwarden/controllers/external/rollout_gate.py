@@ -5,8 +5,6 @@ itself. Later polls use no more budget, but recheck policy and freezes. An uncha
 errors keep the gate closed.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from fleetwarden.controllers.admission.context import Lock, PolicyContext, PolicyInputs
@@ -27,8 +25,6 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, OutboxSta
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["REVISION", "GateAnswer", "RolloutGate"]
 
 REVISION = "checksum"  # the parameter that identifies a revision
 LOOK_BACK = 100  # decisions searched per kind and target

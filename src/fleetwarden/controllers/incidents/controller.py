@@ -4,8 +4,6 @@ The controller reads only the store, and writes each notice in one transaction w
 neither repeats nor loses a notice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 
@@ -25,8 +23,6 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.names import named
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "KEPT_FOR", "KEPT_MAX", "IncidentController"]
 
 CADENCE = "incidents"
 KEPT_FOR: Micros = 90 * 86_400 * SECOND

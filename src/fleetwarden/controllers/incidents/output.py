@@ -1,7 +1,5 @@
 """Add the last lines of a failing replica to its fault."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -12,8 +10,6 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.incidents.model import Fault, Output
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["OutputReader"]
 
 CAPTURES_MAX = 3  # in one pass
 LINES_MAX = 20

@@ -4,8 +4,6 @@ Only the reconciling plane knows what blocks a repair and can read a local proce
 store. A healthy fleet costs one read and no write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
@@ -40,8 +38,6 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "FaultRecorder"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "service_faults"

@@ -1,7 +1,5 @@
 """Read from the store the situation of each service whose fault is to be assessed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
@@ -39,8 +37,6 @@ from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["situations"]
 
 RECURS_WITHIN: Micros = 3600 * SECOND
 NEEDS_MAX = 200

@@ -1,7 +1,5 @@
 """The actions and approvals of an incident's services, read from the ledger and copied to it when it is resolved."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
@@ -17,8 +15,6 @@ from fleetwarden.domain.sentences import clipped
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["with_ledger"]
 
 LEAD: Micros = 10 * SECOND  # a repair may be requested before the fault is recorded
 RECORDS_MAX = 50

@@ -1,7 +1,5 @@
 """Find the conditions that people should know of, but that open no incident since the service does not look failed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from fleetwarden.domain.availability.crash_loops import crashes_often
@@ -11,8 +9,6 @@ from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.sentences import listed
-
-__all__ = ["TOPICS", "found_in", "presumed_job"]
 
 TOPICS = (Topic.PRESUMED_JOB, Topic.LOST_DATA, Topic.LOST_SNAPSHOTS, Topic.CRASHES)
 

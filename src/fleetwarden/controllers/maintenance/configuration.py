@@ -1,7 +1,5 @@
 """Follow configuration reloads: store each good version, and notify once when a file or an entry is rejected."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Protocol
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "ConfigurationMonitor"]
 
 CADENCE = "configuration_monitor"
 NAMED_MAX = 20

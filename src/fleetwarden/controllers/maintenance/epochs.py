@@ -5,8 +5,6 @@ settled by positive evidence or an operator and never repeated. Open approvals m
 so they are ended and requested again if still needed. A copy loses nothing and only renews leases and tokens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -25,8 +23,6 @@ from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.budgets import CHARGED
 from fleetwarden.ports.epochs import Epoch
 from fleetwarden.ports.stores import Page, Tx
-
-__all__ = ["OWNER", "SMALL_GAP", "begin_copied", "begin_restored", "carry_budgets", "jumped", "release", "spent_since"]
 
 OWNER = "restore"
 LATEST_EFFECT_S = 3600  # how long a call from the lost history may still take effect

@@ -4,8 +4,6 @@ It runs regardless of fleet health. It warns before an approval expires and reco
 rejects.
 """
 
-from __future__ import annotations
-
 from fleetwarden.controllers.approvals import ApprovalService
 from fleetwarden.controllers.autoscaler.shadow_runs import prune as prune_shadows
 from fleetwarden.controllers.observation.capture import prune
@@ -20,8 +18,6 @@ from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "Expiry", "warns_at"]
 
 CADENCE = "expiry"
 SHARE = 4  # warn no earlier than the last quarter of an approval's lifetime

@@ -4,8 +4,6 @@ A file is durable before the store records it, and only recorded ranges are dele
 nothing. Work is done in short transactions, and a pass that reaches its limit asks for another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 
@@ -22,8 +20,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.ledger import LedgerItem
 from fleetwarden.ports.retention import LedgerArchive
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "RetentionController"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "retention"

@@ -5,8 +5,6 @@ concurrent writes are sealed on a later pass. An idle pass writes nothing. A fai
 without stopping sealing.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from fleetwarden.domain.actions import LeaseFence
@@ -15,8 +13,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.ledger import Seal
 from fleetwarden.ports.ledger import CheckpointLog
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["CADENCE", "CHECKPOINT_EVERY", "Sealer"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "ledger_sealer"

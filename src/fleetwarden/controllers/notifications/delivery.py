@@ -5,8 +5,6 @@ it is sent again. A failing target gets exponential backoff and does not delay o
 order, and no other message waits for a failed one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from threading import Lock
@@ -23,8 +21,6 @@ from fleetwarden.domain.redaction import redact
 from fleetwarden.ports.notices import Channel, MessageRejected, NotifySource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.layout import message_of
-
-__all__ = ["CLAIM", "KEPT", "NotificationSender"]
 
 log = structlog.get_logger(__name__)
 CLAIM: Micros = 60 * SECOND  # longer than any message may take

@@ -1,7 +1,5 @@
 """A message may wait for its group or for a target that is down. Check at its sending that it is still true."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.errors import NotFound
@@ -11,8 +9,6 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.notifications.grouping import Delivery
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["still_true"]
 
 
 def still_true(tx: Tx, delivery: Delivery) -> tuple[Delivery, str]:

@@ -1,7 +1,5 @@
 """Read the records that the notifier decides on, and that its messages are made of."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from datetime import UTC, tzinfo
 from functools import cached_property
@@ -34,8 +32,6 @@ from fleetwarden.domain.updates.model import VERSION_LABEL, Update, with_known_i
 from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["StoredRecords", "Surroundings"]
 
 SERVICES_MAX = 10  # of an incident, whose releases are read
 LEAD: Micros = 60 * SECOND  # a release may fail this long before its incident opens

@@ -4,8 +4,6 @@ A notice is journalled in the transaction that caused it, and delivered here aft
 after a crash. A failing notifier is retried on a later pass and blocks nothing else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import structlog
@@ -14,8 +12,6 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.ports.stores import FeedMark, JournalEntry, Store, Tx
 from fleetwarden.ports.system import Notice, Notifier
-
-__all__ = ["BATCH_MAX", "CADENCE", "CURSOR", "NotificationRelay", "mark_of", "origin"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "notifier"

@@ -4,8 +4,6 @@ One transaction reads a batch of notices, plans and queues the messages and adva
 loses nor duplicates any. `domain.messages.plan` decides, `writing` words the result, and `delivery` sends it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -23,8 +21,6 @@ from fleetwarden.domain.notices import notice_from
 from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, fold
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
-
-__all__ = ["SPREAD_TO", "NotificationRouter"]
 
 SPREAD_TO = "notices_spread_to"
 BATCH_MAX = 500

@@ -1,7 +1,5 @@
 """Put a planned message into words, for the queue of its target."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.records import StoredRecords
@@ -23,8 +21,6 @@ from fleetwarden.domain.releases.names import Names, named
 from fleetwarden.wording import stories
 from fleetwarden.wording.sentences import Speaker, summary_of
 from fleetwarden.wording.stories import Text
-
-__all__ = ["written"]
 
 FIELD_CHARACTERS_MAX = 2000
 

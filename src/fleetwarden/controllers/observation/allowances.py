@@ -1,7 +1,5 @@
 """Apply the start allowance to observations. A fleet without a starting replica that may hold data costs no read."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -11,8 +9,6 @@ from fleetwarden.domain.availability.allowance import allowance_s, with_allowanc
 from fleetwarden.domain.fleet import ObservedInstance, ObservedService, Service, ServiceStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["StartAllowances"]
 
 RESTARTS_READ = 10
 

@@ -5,8 +5,6 @@ that it survives a crash during the call. Secrets are redacted first. Errors are
 the action.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import structlog
@@ -19,18 +17,6 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
 from fleetwarden.domain.redaction import harmless_words, redact, redacted_tail
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = [
-    "BYTES_MAX",
-    "CAPTURED",
-    "INSTANCES_MAX",
-    "KEPT_FOR",
-    "LINES_MAX",
-    "PATIENCE_S",
-    "CaptureCollector",
-    "keep",
-    "prune",
-]
 
 log = structlog.get_logger(__name__)
 CAPTURED = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})

@@ -5,8 +5,6 @@ was already down at startup does not trip it. The policy engine enforces it. Ope
 storm's incident sends the page.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from threading import Lock
 
@@ -33,8 +31,6 @@ from fleetwarden.domain.policy.circuit_breaker import (
 )
 from fleetwarden.domain.reconciliation.dependencies import may_be_collateral
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["FACT", "CircuitBreaker", "cleared", "describe_scope", "known_storms", "read_storms", "severity_in"]
 
 FACT = "storms"
 INCIDENT = "storm"  # folds the notices of a storm into one message

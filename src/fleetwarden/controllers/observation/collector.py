@@ -6,8 +6,6 @@ its services unobserved, never down, and alerts do not replace it.  The latest o
 Alerts carry no counts or versions, so `Observation.told` keeps them apart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from threading import Lock
 
@@ -25,8 +23,6 @@ from fleetwarden.domain.rollouts.coexistence import in_rollout
 from fleetwarden.ports.observation import FleetObserver
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["SLOW_MIN_S", "Observation", "ObservationCollector"]
 
 log = structlog.get_logger(__name__)
 SLOW_MIN_S = 10.0  # minimum threshold for a slow observer, however short the interval

@@ -3,8 +3,6 @@
 A pass records them before proposing anything, and the gate reads them.
 """
 
-from __future__ import annotations
-
 from fleetwarden.controllers.observation.circuit_breaker import CircuitBreaker
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.controllers.observation.group_health import GroupHealth
@@ -12,8 +10,6 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.policy.circuit_breaker import StormLimits
 from fleetwarden.ports.stores import Store
-
-__all__ = ["Condition"]
 
 
 class Condition:

@@ -4,8 +4,6 @@ A firing alert shows the service as down until the alert resolves, or goes 13 ho
 justifies one repair. Alerts carry no counts or versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -17,8 +15,6 @@ from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedS
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.playbooks.model import FLAP_WINDOW
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["SOURCE", "observed_from_events"]
 
 SOURCE: Final = "events"
 

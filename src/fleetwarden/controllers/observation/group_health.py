@@ -5,8 +5,6 @@ plane. A service that is stale, unknown or has an open action counts as unhealth
 healthy requires approval.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec
@@ -18,8 +16,6 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["FACT", "GroupHealth", "shortfall"]
 
 FACT = "group_health"
 _TAKES_DOWN = frozenset({Kind.RESTART, Kind.STOP, Kind.DEPLOY, Kind.ROLLBACK})

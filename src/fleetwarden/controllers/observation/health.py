@@ -5,8 +5,6 @@ Controllers report their own results; there are no extra probes. A pass acts on 
 diagnostic; an unreadable registry is unhealthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
 
@@ -20,8 +18,6 @@ from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Store
-
-__all__ = ["DependencyHealthMonitor", "HealthSnapshot"]
 
 log = structlog.get_logger(__name__)
 SIGNALS = "signals"

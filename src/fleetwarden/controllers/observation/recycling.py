@@ -1,7 +1,5 @@
 """Tell a worker that exits by design from a release that quits: only the first did so in an accepted release too."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -10,8 +8,6 @@ from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.releases.history import History, Release
 from fleetwarden.ports.stores import Store
-
-__all__ = ["without_recycling"]
 
 _UNJUDGED = (Phase.ROLLING, Phase.WATCHING, Phase.SUPERSEDED)
 

@@ -1,7 +1,5 @@
 """Follow the approval of a remedy until its action exists or the approval has ended."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.state.alerts import firing_with, why_not_resolved
 from fleetwarden.controllers.state.remedies import is_overtaken
@@ -11,8 +9,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS, ApprovalState
 from fleetwarden.domain.playbooks.model import RESOLVED_FIRST, End
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["action_of_approval", "end_without_alert"]
 
 RENEWALS_MAX = 20
 FIX_WAIT: Micros = 600 * SECOND  # for the alert to resolve, if a fix has made the rollback needless

@@ -1,7 +1,5 @@
 """Write a playbook's notices about an alert."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -13,8 +11,6 @@ from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["AlertNotices", "approval_key"]
 
 
 def approval_key(event: StoredEvent) -> str:

@@ -3,8 +3,6 @@
 This module only reads. The request goes through the gate like any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
@@ -30,8 +28,6 @@ from fleetwarden.domain.releases.rollback import Target, as_observed
 from fleetwarden.domain.releases.rollback_decision import Facts, RollBack
 from fleetwarden.domain.sentences import listed, prose
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["RemedyRequests", "already_remedied", "not_possible"]
 
 DECISIONS_READ = 50
 RESTART_MUST_LAST_MIN = 15

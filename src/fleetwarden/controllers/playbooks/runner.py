@@ -5,8 +5,6 @@ finding them by idempotency key. After a crash, the run resumes at the next step
 repeats nothing. Playbooks only propose actions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -48,10 +46,7 @@ from fleetwarden.domain.playbooks.model import (
 )
 from fleetwarden.domain.playbooks.parser import asked_problem
 from fleetwarden.ports.configuration import ConfigurationSource
-from fleetwarden.ports.events import TRIAGE
 from fleetwarden.ports.stores import Store, Tx, WorkItem
-
-__all__ = ["TRIAGE", "PlaybookRunner"]
 
 log = structlog.get_logger(__name__)
 STEPS_AT_ONCE = 8  # then yield to the next event

@@ -1,7 +1,5 @@
 """A playbook's run so far, and the results that a step can have."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -10,8 +8,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.playbooks.model import StepKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["POLL_S", "PlaybookRun", "StepOutcome", "Wait"]
 
 POLL_S = 5.0
 

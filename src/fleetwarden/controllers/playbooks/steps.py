@@ -5,8 +5,6 @@ a retry after a crash finds them instead of repeating them. Steps never call an 
 executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
@@ -54,8 +52,6 @@ from fleetwarden.domain.releases.standing import has_returned
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["PlaybookSteps"]
 
 LOOK_FOR_S = 60.0  # timeout for confirming an unobserved service
 ACT_POLL_S = 1.0

@@ -4,8 +4,6 @@ A deferred request records no decision and uses no budget. Deferrals are recompu
 and the ledger, so none outlasts its cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
@@ -40,8 +38,6 @@ from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
-
-__all__ = ["Deferral", "ProposalFilter"]
 
 _CODES = {Cause.BACKOFF: "backing_off", Cause.REJECTED: "rejected"}
 

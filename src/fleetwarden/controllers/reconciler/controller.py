@@ -10,8 +10,6 @@ With shards, a full pass still observes the whole fleet, so that circuit breaker
 current before it proposes anything. It decides only on the services that its fence covers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from threading import Lock
 from typing import NamedTuple
@@ -60,8 +58,6 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
-
-__all__ = ["CADENCE", "Forecast", "Plan", "ReconcileReport", "ReconcileStatus", "Reconciler", "request_for"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "fleet_reconciler"

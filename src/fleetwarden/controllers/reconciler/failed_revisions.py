@@ -1,7 +1,5 @@
 """Read what decides whether the repair of a failed release waits for its rollback. See `failed_repairs`."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.state.rollback_facts import rollback_facts
 from fleetwarden.domain.actions import ActionRequest, Kind, Verdict
@@ -11,8 +9,6 @@ from fleetwarden.domain.policy.difference import restated
 from fleetwarden.domain.releases.failed_repairs import NeededRollback, Repair, RollbackProgress, needed_rollback
 from fleetwarden.domain.releases.rollback_decision import decide, target_of
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["rollback_before"]
 
 
 def rollback_before(

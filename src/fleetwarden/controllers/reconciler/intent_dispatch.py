@@ -4,8 +4,6 @@ Each intent is revalidated in the transaction that writes its outbox record. The
 there is only one side effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 
@@ -33,8 +31,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["DispatchResult", "IntentDispatcher"]
 
 LIST_MAX = 200  # intents in one transaction: commit 1 waits behind it, and its start window is short
 HELD_MAX = 20  # authorised intents whose cause is looked up, so that a wave does not slow its own passes

@@ -4,8 +4,6 @@ Only observations made after the execution count, never the actuator's response.
 the count. An intent fails, with one notification, if its deadline passes or its lifecycle chain is inconsistent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 
 import msgspec
@@ -21,8 +19,6 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import Convergence, IntentRow
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["IntentVerifier"]
 
 _WATCHED = (IntentState.EXECUTED, IntentState.OBSERVED)
 

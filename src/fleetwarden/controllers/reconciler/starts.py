@@ -1,7 +1,5 @@
 """Starting a service again: as declared if policy allows all that this changes, or else as it last ran."""
 
-from __future__ import annotations
-
 import msgspec
 
 from fleetwarden.controllers.admission.change import change_of
@@ -9,8 +7,6 @@ from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.reconciliation.backoff import SPAN, streak_of
 from fleetwarden.domain.releases.revisions import AS_BEFORE, states
-
-__all__ = ["starts_for"]
 
 
 def starts_for(context: PolicyContext, start: ActionRequest) -> list[ActionRequest]:

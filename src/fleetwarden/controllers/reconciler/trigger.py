@@ -5,8 +5,6 @@ Callers never block, and names that arrive during a pass share the next one. A n
 the service itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from fleetwarden.controllers.reconciler.controller import CADENCE as RECONCILER
@@ -14,8 +12,6 @@ from fleetwarden.controllers.reconciler.controller import Reconciler
 from fleetwarden.controllers.runtime.wakeups import NAMES_MAX, TARGETED_PASS, Wakeups
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.ports.system import Clock
-
-__all__ = ["CADENCE", "ReconcileTrigger"]
 
 CADENCE = TARGETED_PASS
 

@@ -5,8 +5,6 @@ released, the waiting controller is woken. The heartbeat never runs a pass or ta
 that and gets a new token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import structlog
@@ -17,8 +15,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Beat", "Heartbeat", "LeaseRequest"]
 
 log = structlog.get_logger(__name__)
 BEATS_PER_LIFE = 3

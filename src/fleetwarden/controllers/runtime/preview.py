@@ -3,13 +3,9 @@
 A preview runs the same code as the real operation, so they cannot diverge. After-commit callbacks never run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["preview_transaction"]
 
 
 class _RolledBack(Exception):

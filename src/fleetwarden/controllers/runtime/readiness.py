@@ -4,8 +4,6 @@ Converging a service, executing a grant or starting a call requires its dependen
 ignored. Blocked work is deferred, not cancelled: an authorisation waits until it expires, and a work item is retried.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
@@ -13,8 +11,6 @@ from fleetwarden.controllers.runtime.worker import Handler, Step
 from fleetwarden.domain.health import trouble
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import WorkItem
-
-__all__ = ["Readiness"]
 
 RETRY_S = 5.0
 

@@ -1,14 +1,10 @@
 """Stores pass reports, splitting large ones across rows so that they are neither truncated nor refused."""
 
-from __future__ import annotations
-
 from math import ceil
 
 from fleetwarden.domain.identifiers import plain
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["keep_report"]
 
 LISTED_MAX = 200  # entries of one list in one row, which leaves over a kilobyte for each
 

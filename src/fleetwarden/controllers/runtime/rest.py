@@ -4,14 +4,10 @@ Only a plane that owns its store may rest, because it must learn of every write.
 rest delays only the work that a timer makes due, and by no more than one pause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Event, Lock
 
 from fleetwarden.ports.system import Clock
-
-__all__ = ["AFTER_S", "LEASE_S", "PAUSE_S", "Rest"]
 
 AFTER_S = 30.0  # without a change, before a rest begins
 PAUSE_S = 10.0  # between two runs of a resting pass

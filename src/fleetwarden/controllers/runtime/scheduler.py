@@ -4,8 +4,6 @@ Each thread waits for a wake-up or its jittered interval, acquires its lease and
 and counted without stopping the thread. Shutdown lets passes finish and releases the leases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from threading import Event, Lock, Thread
@@ -23,8 +21,6 @@ from fleetwarden.domain.errors import Fenced, FleetError, NotFound
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock, IdSource
-
-__all__ = ["Loop", "Subscription", "TickState"]
 
 log = structlog.get_logger(__name__)
 JITTER = 0.1

@@ -4,13 +4,9 @@ The woken pass re-reads its state, so a lost wake-up only delays it until the ne
 broadcast to other planes on the same store; received ones are not rebroadcast.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from threading import Event, Lock
-
-__all__ = ["NAMES_MAX", "TARGETED_PASS", "Wakeups"]
 
 TARGETED_PASS = "push"  # noqa: S105 - the controller that consumes the queue, not a password
 NAMES_MAX = 1_000  # above this, a full pass runs instead

@@ -4,8 +4,6 @@ A handler runs one step and either completes the item, reschedules it or raises;
 reclaimed when their lease expires, and items that fail too often remain visible as dead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 import msgspec
@@ -17,8 +15,6 @@ from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx, WorkItem
-
-__all__ = ["Handler", "Step", "Worker", "require_claim", "retry_later"]
 
 log = structlog.get_logger(__name__)
 BATCH_MAX = 32

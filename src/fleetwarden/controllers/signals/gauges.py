@@ -4,18 +4,15 @@ A gauge applies only to the services in its definition, so a plane-wide figure i
 An unset gauge is no data, never zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from threading import Lock
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.signals.builtin import CONSUMER_LAG, LOCAL, QUEUE_DEPTH
+from fleetwarden.domain.signals.builtin import CONSUMER_LAG, QUEUE_DEPTH
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.domain.signals.parser import LOCAL
 from fleetwarden.ports.stores import Store
-
-__all__ = ["LocalGauges", "QueueGauges"]
 
 
 class LocalGauges:

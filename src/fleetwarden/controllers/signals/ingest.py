@@ -4,8 +4,6 @@ Only the latest sample is kept. An accepted batch wakes the autoscaler. A reject
 by source and reason.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
@@ -23,8 +21,6 @@ from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Rejected", "SignalIntake"]
 
 SOURCES_COUNTED_MAX = 1000
 DECLARED_SHOWN = 10  # signals listed in an error message

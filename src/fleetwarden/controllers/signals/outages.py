@@ -1,10 +1,6 @@
 """Tell from the plane's own queries whether a Prometheus server is down."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-
-__all__ = ["SourceOutages"]
 
 FAILING_MIN_S = 60.0  # an alert expires only minutes after its last evaluation, so a shorter outage expires none
 KNOWN_FOR_S = 300.0  # without a further query, the source's state is unknown after this time

@@ -4,8 +4,6 @@ A sample counts only if its kind, unit, aggregation and scale unit are as declar
 one series.  If no sample counts, the reading carries the reason of the newest rejection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from fleetwarden.controllers.signals.reader import SignalReader
@@ -26,8 +24,6 @@ from fleetwarden.domain.signals.parser import PUSHED
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, SignalQuery
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.signal_pages import SignalPageSource
-
-__all__ = ["PagedSignals", "answers_of", "query_for", "rejected"]
 
 _FAULTS: Mapping[Rejection, SampleFault] = {
     Rejection.STALE: SampleFault.STALE,

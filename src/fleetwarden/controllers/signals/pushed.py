@@ -4,8 +4,6 @@ Attestation was checked at ingestion; everything else is revalidated against the
 sample limit resumes there next time, so no service is starved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
@@ -23,8 +21,6 @@ from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, SignalFaul
 from fleetwarden.ports.pushed import SampleKey
 from fleetwarden.ports.signal_pages import SourcePage
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["PushedPages", "PushedSignals"]
 
 SERVICES_MAX = 500  # per statement
 

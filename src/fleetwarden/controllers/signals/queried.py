@@ -4,8 +4,6 @@ A response is one snapshot, served to the reader in pages. The server signs noth
 authenticates it. A read that reaches the sample limit resumes there next time, so no service is starved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
@@ -18,8 +16,6 @@ from fleetwarden.domain.signals.attestation import SentSample, source_label
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.signals.query import SignalCaps, SignalQuery
 from fleetwarden.ports.signal_pages import SourcePage
-
-__all__ = ["QueriedSamples"]
 
 
 class _ResponsePages:

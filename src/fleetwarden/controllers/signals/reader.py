@@ -4,8 +4,6 @@ Memory is bounded to one page and the replay guard. The read fails if a page has
 large or makes no progress; earlier pages remain valid. Rejected samples never yield a value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator
 
 from fleetwarden.domain.errors import FleetError, Misconfigured, Refused, Retryable
@@ -27,9 +25,6 @@ from fleetwarden.domain.signals.query import (
 )
 from fleetwarden.ports.attestation import SignalAuthenticator
 from fleetwarden.ports.signal_pages import SignalPageSource, SourcePage
-
-__all__ = ["SignalReader"]
-
 
 _SKEW_MAX: Micros = int(SKEW_MAX_S * SECOND)
 

@@ -1,14 +1,10 @@
 """Read whether the alert behind an event still fires, and make the notices about it."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.events.model import DISMISSED, Phase, StoredEvent
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Page, Tx
-
-__all__ = ["alert_notice", "firing_before", "firing_with", "still_fires", "why_not_resolved"]
 
 READ_MAX = 200
 

@@ -1,7 +1,5 @@
 """Read the record of an application's release, and what its members show."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
@@ -15,18 +13,6 @@ from fleetwarden.domain.releases.mixed_versions import member_apart
 from fleetwarden.domain.releases.reports import Progress, Report
 from fleetwarden.domain.releases.turns import Proceed, next_turn
 from fleetwarden.ports.stores import Tx
-
-__all__ = [
-    "covering_approval",
-    "may_be_aborted",
-    "may_be_kept",
-    "members_of",
-    "parts_of",
-    "record_of",
-    "reported",
-    "split_of",
-    "turn_of",
-]
 
 
 def reported(tx: Tx, key: str) -> Reported | None:

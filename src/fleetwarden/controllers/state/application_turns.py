@@ -4,8 +4,6 @@ This module opens a record, stores its course, and calls members back. A running
 their own turns.
 """
 
-from __future__ import annotations
-
 from fleetwarden.controllers.state.application_reports import reported
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.controllers.state.watch_start import follow_up_again, step_of, watch_of_release
@@ -17,8 +15,6 @@ from fleetwarden.domain.releases.history import AHEAD, FailureCause
 from fleetwarden.domain.releases.turns import GoBack, next_turn
 from fleetwarden.domain.watches.watch import WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["action_began", "take_turns"]
 
 
 def action_began(tx: Tx, action: OutboxRecord) -> None:

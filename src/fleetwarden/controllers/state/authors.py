@@ -4,8 +4,6 @@ A command records its goals in its own transaction. A goal loses its author once
 repairs and edits of the files are the controller's again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 import msgspec
@@ -28,8 +26,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause, Release
 from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["authors_of", "goals_reached", "record_author", "record_recall", "record_rollback_author"]
 
 
 class Authorship(Record):

@@ -4,8 +4,6 @@ Checks run in the caller's transaction, under the admission lock. The only write
 successful change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, stands_for_intent
@@ -13,8 +11,6 @@ from fleetwarden.domain.contract.capacity import CountChange, Room, UnitRefusal,
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["CapacityCache", "competes", "note_allocation", "unit_refusal"]
 
 _COUNTS = frozenset({Kind.SCALE, Kind.START})
 

@@ -1,7 +1,5 @@
 """Open and close concerns in the caller's transaction, each with the notice that is due. No change costs no write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
@@ -10,8 +8,6 @@ from fleetwarden.domain.concerns import Concern, Topic, closing, opening, transi
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["ConcernTracker", "close", "report"]
 
 CLOSED_KEPT: Micros = 90 * 86_400 * SECOND
 

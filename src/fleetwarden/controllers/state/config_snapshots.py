@@ -4,23 +4,12 @@ A decision cites its policy by digest, so its rule can always be read as it was.
 therefore sealed. Unchanged configuration writes nothing.
 """
 
-from __future__ import annotations
-
 import hashlib
 from threading import Lock
 
 from fleetwarden.ports.configuration import Configuration, SourceText
 from fleetwarden.ports.ledger import KeptText
 from fleetwarden.ports.stores import Tx
-
-__all__ = [
-    "ConfigSnapshots",
-    "file_fact",
-    "last_good_policy",
-    "last_good_registry",
-    "remember_policy",
-    "remember_registry",
-]
 
 LAST_GOOD_POLICY = "last_good_policy"
 

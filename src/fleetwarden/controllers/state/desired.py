@@ -4,8 +4,6 @@ Every comparison with observed state uses this module, so an override takes effe
 take precedence over older ones.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
@@ -23,8 +21,6 @@ from fleetwarden.domain.releases.revisions import declared
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.versions import RanVersion
-
-__all__ = ["effective_configuration", "end_drift", "resolve_drift"]
 
 
 def effective_configuration(tx: Tx, configuration: Configuration, about: Sequence[str] | None = None) -> Configuration:

@@ -1,13 +1,9 @@
 """Return a service to its earlier replica count after a timed override, if no file declares a count to return to."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.reconciliation.overrides import Override
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["earlier_count", "lacks_count", "remember_count", "return_to_count"]
 
 
 def lacks_count(service: Service) -> bool:

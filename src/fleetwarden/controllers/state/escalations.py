@@ -1,11 +1,7 @@
 """Hand a service to people, in the transaction that gives up on it. Its incident then sends the page."""
 
-from __future__ import annotations
-
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["escalate_service"]
 
 
 def escalate_service(tx: Tx, service: str, code: str, reason: str) -> None:

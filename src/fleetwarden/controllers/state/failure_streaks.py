@@ -4,8 +4,6 @@ The notice is written in the transaction of the failure that reaches the thresho
 any plane. Backoff is computed separately from the same ledger.
 """
 
-from __future__ import annotations
-
 from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
@@ -25,8 +23,6 @@ from fleetwarden.domain.releases.versions import (
 )
 from fleetwarden.domain.rollouts.report import failure_cause
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["escalate"]
 
 _HOLD_UPDATES = (
     IMAGE_MISSING,

@@ -1,7 +1,5 @@
 """Stored handovers.  Each overrides a service's declared controller mode until the registry declares another one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 import msgspec
@@ -10,8 +8,6 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.reconciliation.handover import with_modes
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["drop_outdated", "outdated", "record_handover", "with_handovers"]
 
 FACT = "handovers"  # by service: {"declared": the registry's mode at the time, "mode": the mode in force}
 

@@ -1,14 +1,10 @@
 """Keep the profiles and engines of the hosts that share a store."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 
 from fleetwarden.domain.hosts import PAGE_AFTER, Engine, HostProfile, origin_for
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["claim_origin", "profile_of", "profiles_of_present", "publish_profile"]
 
 _PROFILE, _ENGINES = "host_profile:", "host_engines"
 

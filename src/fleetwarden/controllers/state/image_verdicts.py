@@ -1,7 +1,5 @@
 """The verdicts on an image across services: where its digest has passed a watch, and where it has failed one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from fleetwarden.domain.fleet import Service
@@ -10,8 +8,6 @@ from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.rules import VerifiedOn
 from fleetwarden.domain.watches.watch import Quarantine
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["quarantined_digests", "shared_quarantine", "unverified"]
 
 
 def quarantined_digests(tx: Tx) -> dict[str, Quarantine]:

@@ -4,8 +4,6 @@ The result is stored with the intent, so a grant on any plane and the preflight 
 side effect may have started are left alone.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from fleetwarden.controllers.state.intents import supersede, under_way
@@ -23,7 +21,6 @@ from fleetwarden.ports.stores import Store, Tx
 if TYPE_CHECKING:  # imports numpy
     from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Verdicts
 
-__all__ = ["PendingScaleApprovals", "evidence_gone", "rate_limited_until", "want_of", "withdraw"]
 
 _OPEN = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 _RECENT: Final = 20  # revisions searched for earlier approval requests

@@ -5,8 +5,6 @@ revision and fence that it was decided for in its evidence, so the rows can be c
 that lacks both is compared on everything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import msgspec
@@ -31,8 +29,6 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["Chain", "chain_of", "outcome_status", "report_inconsistency", "with_revision"]
 
 _PHASES = {
     OutboxState.PREPARED: ExecutionPhase.PREPARED,

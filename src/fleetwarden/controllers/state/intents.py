@@ -3,8 +3,6 @@
 Each runs in the same transaction as the change that causes it, so a crash cannot separate them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 
@@ -17,19 +15,6 @@ from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxStat
 from fleetwarden.domain.notices import Told, approval_ended_notice
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
-
-__all__ = [
-    "DEADLINE_S",
-    "approval_ended",
-    "approval_granted",
-    "approval_withdrawn",
-    "belongs_to_intent",
-    "end_blocked",
-    "record_ended",
-    "reject",
-    "supersede",
-    "under_way",
-]
 
 _FOLLOWS: Final[Mapping[OutboxState, IntentState]] = {
     OutboxState.SUCCEEDED: IntentState.EXECUTED,

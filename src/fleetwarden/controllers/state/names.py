@@ -1,7 +1,5 @@
 """Read the short names of services' versions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind
@@ -10,8 +8,6 @@ from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.releases.names import Names, is_image, names_among, names_of, with_running
 from fleetwarden.domain.updates.model import Update
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["incident_names", "updates_of", "version_names"]
 
 READ_SINGLY_MAX = 200
 NAMED_MAX = 10  # of the services of an incident, whose versions get short names

@@ -5,8 +5,6 @@ for the duration of a scale, until it is cleared, or until a start or stop retur
 Its revision supersedes waiting intents; an action that is already running finishes first.
 """
 
-from __future__ import annotations
-
 from fleetwarden.controllers.state.desired import end_drift, resolve_drift
 from fleetwarden.controllers.state.earlier_counts import earlier_count, lacks_count, remember_count
 from fleetwarden.controllers.state.intents import supersede, under_way
@@ -22,8 +20,6 @@ from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 from fleetwarden.presentation.times import spelled
-
-__all__ = ["describe_pin", "effect_of_pin", "may_expire_over", "may_pin", "note_override", "pin_override"]
 
 _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 

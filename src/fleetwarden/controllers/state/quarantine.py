@@ -4,8 +4,6 @@ A quarantine is written with the watch's verdict and read in the deciding transa
 blocks a repair, which restarts the revision already running.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
@@ -13,8 +11,6 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.watches.watch import DeployWatch, Quarantine
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["QuarantineState", "quarantine", "quarantine_state"]
 
 
 class QuarantineState:

@@ -1,7 +1,5 @@
 """The only writer of release histories. Each event is applied in the transaction that causes it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from functools import partial
 
@@ -17,23 +15,6 @@ from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.watches import progression as watch_events
 from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
-
-__all__ = [
-    "action_began",
-    "action_ended",
-    "is_release",
-    "observed",
-    "quarantine_cleared",
-    "recalled",
-    "reopened",
-    "rollback_accepted",
-    "rollback_began",
-    "rollback_decided",
-    "rollback_lost",
-    "rollback_rejected",
-    "watch_began",
-    "watch_ended",
-]
 
 
 def is_release(request: ActionRequest) -> bool:

@@ -1,7 +1,5 @@
 """Check that a playbook's remedy is still wanted, and write the state that lasts beyond its action."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.controllers.state import releases
@@ -25,8 +23,6 @@ from fleetwarden.domain.releases.rollback import obsolete
 from fleetwarden.domain.watches.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["begin_remedy", "count_obstacle", "is_overtaken", "notify_of_renewal", "remedy_obstacle"]
 
 
 def remedy_obstacle(tx: Tx, request: ActionRequest, service: Service, seen: ObservedService | None) -> str | None:

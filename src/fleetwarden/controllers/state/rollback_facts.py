@@ -1,7 +1,5 @@
 """Read the stored facts that the decision on a rollback needs."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.state.application_reports import reported
 from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.versions import restorable
@@ -16,8 +14,6 @@ from fleetwarden.domain.releases.rollback_decision import (
     OpenApproval,
 )
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["rollback_facts"]
 
 
 def rollback_facts(tx: Tx, history: History, release: Release, service: Service, seen: ObservedService) -> Facts:

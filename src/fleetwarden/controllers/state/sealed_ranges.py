@@ -1,13 +1,9 @@
 """Reads the sealed part of the ledger as export items, page by page."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.identifiers import plain
 from fleetwarden.ports.ledger import LedgerItem
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["exported", "sealed_page"]
 
 
 def sealed_page(tx: Tx, after: int, sealed_to: int, size: int) -> tuple[list[LedgerItem], int]:

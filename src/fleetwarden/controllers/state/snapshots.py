@@ -1,14 +1,10 @@
 """Which snapshots a rollback still needs, and whether one of them is gone."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.state.application_reports import parts_of
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import History, Release
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["needed_snapshots", "removed_snapshot"]
 
 
 def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:

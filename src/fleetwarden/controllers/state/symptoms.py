@@ -1,7 +1,5 @@
 """Read the symptoms of services, and the alerts that count against a release."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
@@ -13,8 +11,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.releases.history import History, Release
 from fleetwarden.domain.watches.serving import is_unanswered
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["alerts_against", "alerts_behind", "began_at", "open_alerts", "symptoms_of"]
 
 ALERTS_READ = 50  # for each service
 FOUND_WITHIN: Micros = 60 * SECOND  # the plane may see another tool's release only after the alert about it

@@ -3,8 +3,6 @@
 A hold outlives the removal of its service, as by `compose down`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -19,19 +17,6 @@ from fleetwarden.domain.updates.hold_events import hold_of_approval, hold_of_out
 from fleetwarden.domain.updates.holds import Hold, HoldCause
 from fleetwarden.domain.watches.watch import Quarantine
 from fleetwarden.ports.stores import Tx
-
-__all__ = [
-    "approval_ended",
-    "deploy_ended",
-    "history_changed",
-    "hold_of_quarantine",
-    "holds_by_service",
-    "is_unsettled",
-    "lift",
-    "objection_to",
-    "place",
-    "settle",
-]
 
 HOLDS_MAX = 10  # per service and cause; only the newest image is ever offered
 _UNDERIVED = "update_holds_underived"  # a fact that migration 0027 sets

@@ -4,8 +4,6 @@ After a manual rollback, the reconciler does not redeploy the version that was l
 an operator deploys it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind, OutboxRecord, Outcome, Revision
@@ -19,17 +17,6 @@ from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.stores import Page, Tx
 from fleetwarden.ports.versions import RanVersion
-
-__all__ = [
-    "HISTORY_MAX",
-    "SEPARATOR",
-    "failed_revisions",
-    "is_irreversible",
-    "note_version",
-    "redeploy_refusal",
-    "restorable",
-    "rolled_back",
-]
 
 SEPARATOR = ", "
 

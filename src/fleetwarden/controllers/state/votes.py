@@ -3,16 +3,12 @@
 A withdrawn vote stays in the ledger, and its voter may vote again. Callers hold the exclusive admission lock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from fleetwarden.domain.actions import ActionApproval, Needed
 from fleetwarden.domain.lifecycles import OPEN_APPROVALS
 from fleetwarden.domain.policy.approvers import counted
 from fleetwarden.ports.stores import StoredToken, Tx
-
-__all__ = ["require_approvers", "withdraw_votes", "withdraw_votes_of"]
 
 
 def withdraw_votes_of(tx: Tx, revoked: Sequence[StoredToken], by: str) -> None:

@@ -3,8 +3,6 @@
 A failure's follow-up is a separate work step, so that it runs once even after a crash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec
@@ -35,8 +33,6 @@ from fleetwarden.domain.watches.watch import (
     proves,
 )
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["PENDING", "FollowUpResult", "describe_failure", "end_watch", "notify_watch"]
 
 PENDING = "pending"
 _ENDINGS: Mapping[FailureCause | None, str] = {

@@ -5,8 +5,6 @@ takes over a version under evaluation.  A rollback without effect is requeued un
 notified.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -47,23 +45,6 @@ from fleetwarden.domain.watches.watch import (
 )
 from fleetwarden.ports.stores import Page, Tx, WorkDraft
 from fleetwarden.ports.watches import WatchDraft
-
-__all__ = [
-    "GRACE_S",
-    "WORK_KIND",
-    "begin_watch",
-    "fail_rollout",
-    "follow_up_again",
-    "had_no_effect",
-    "is_watched",
-    "on_trial",
-    "open_watch",
-    "requeue_rollback",
-    "retry_follow_up",
-    "step_of",
-    "watch_of_release",
-    "work_key",
-]
 
 WORK_KIND = "deploy_watch"
 GRACE_S = 15.0

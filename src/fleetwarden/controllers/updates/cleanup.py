@@ -1,7 +1,5 @@
 """Move the tags of updates and remove old images, under the decision of each release and on record."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
@@ -17,8 +15,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.updates import ImageChange
-
-__all__ = ["CADENCE", "ImageCleanup"]
 
 CADENCE = "image_cleanup"
 TOPIC = "image"

@@ -1,7 +1,5 @@
 """The concerns of updates: an image that needs a person and requests no approval, and a registry that keeps failing."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.controllers.state import concerns
@@ -10,8 +8,6 @@ from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["close_all", "report_repository", "report_update"]
 
 FAILURES = 3  # consecutive failed polls
 _FOR_A_PERSON = (UpdateState.AVAILABLE, UpdateState.HELD)

@@ -3,8 +3,6 @@
 A new image is only a `deploy_service` proposal that names its digest. Nothing here acts.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
@@ -48,8 +46,6 @@ from fleetwarden.domain.updates.model import (
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
-
-__all__ = ["CADENCE", "REQUESTED_AT", "UpdateController"]
 
 CADENCE = "updates"
 REQUESTED_AT = "updates_requested_at"  # a fact: when somebody last asked for a check

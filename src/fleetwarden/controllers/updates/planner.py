@@ -1,7 +1,5 @@
 """Plan the updates in one read transaction: group the offers, ask policy, and let `domain.updates.plan` decide."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from dataclasses import replace as with_fields
@@ -27,8 +25,6 @@ from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.plan import TIMED, Begin, contenders, plan
 from fleetwarden.domain.updates.requests import completed, requiring_approval
-
-__all__ = ["UpdatePlanner"]
 
 _Refusal = Block | tuple[UpdateState, str]
 

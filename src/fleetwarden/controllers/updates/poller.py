@@ -4,8 +4,6 @@ Polls run on threads of their own, so that a slow registry delays no other. A re
 is left alone as a whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache, partial
@@ -29,8 +27,6 @@ from fleetwarden.domain.updates.tags import (
 )
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageRegistry, RegistryError
-
-__all__ = ["RepositoryPoller"]
 
 log = structlog.get_logger(__name__)
 THREADS = 2  # for each registry

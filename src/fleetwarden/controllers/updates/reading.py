@@ -1,7 +1,5 @@
 """Read from the store what the planner needs to know about the services that follow a registry."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
@@ -26,8 +24,6 @@ from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.domain.updates.offers import Candidate, FirstHost, Offers
 from fleetwarden.domain.watches.watch import Quarantine
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["OfferReader"]
 
 GATHERING: Micros = 30 * SECOND  # for the members of an application to begin
 

@@ -3,16 +3,12 @@
 They are kept in memory.  After a change of leader, a running watch judges its signals by their bounds alone.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import Reading, Sample
 from fleetwarden.domain.watches.watch import DeployWatch
-
-__all__ = ["SignalBaselines"]
 
 SAMPLES_MAX = 128  # per signal; they must reach back to the start of a rollout when it ends
 SUSTAINED: Micros = 10 * SECOND  # a shorter spike before a deploy excuses nothing

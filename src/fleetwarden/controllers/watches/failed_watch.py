@@ -1,7 +1,5 @@
 """The three ways in which a step of a failed watch's follow-up ends: a retry, an escalation or a report."""
 
-from __future__ import annotations
-
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_failure
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
@@ -9,8 +7,6 @@ from fleetwarden.domain.notices import Told
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import Release
 from fleetwarden.domain.watches.watch import DeployWatch, OnFail
-
-__all__ = ["AGAIN_S", "BUSY_S", "HELD_S", "FailedWatch"]
 
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair

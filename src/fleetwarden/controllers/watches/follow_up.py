@@ -1,7 +1,5 @@
 """Follow up a failed watch: hand it to the rollback of its release, or to the scale-back of its replica count."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.controllers.observation.collector import ObservationCollector
@@ -16,8 +14,6 @@ from fleetwarden.domain.fleet import Fleet, Mode
 from fleetwarden.domain.watches.watch import DeployWatch, OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["WatchFollowUp"]
 
 
 class WatchFollowUp:

@@ -4,8 +4,6 @@ The proposal goes through the gate and is keyed by the release, so it is idempot
 to roll back to, or policy denies the rollback, only a notification is sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 
@@ -48,8 +46,6 @@ from fleetwarden.domain.sentences import listed, prose
 from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["Refusal", "RollbackFollowUp", "data_caveat"]
 
 Refusal = Callable[[ActionRequest, Service], str | None]
 

@@ -1,7 +1,5 @@
 """Follow up a failed watch of an autoscaling change: propose the previous replica count as an intent."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.controllers.admission.context import PolicyInputs
@@ -21,8 +19,6 @@ from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store
-
-__all__ = ["ScaleBackFollowUp"]
 
 
 class ScaleBackFollowUp:

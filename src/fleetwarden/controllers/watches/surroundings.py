@@ -3,8 +3,6 @@
 The samples are kept in memory. What has not been sampled before a release, as by a new leader, is no evidence.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 
@@ -21,8 +19,6 @@ from fleetwarden.domain.watches import surroundings
 from fleetwarden.domain.watches.surroundings import Response, Streak
 from fleetwarden.domain.watches.watch import DETAIL_MAX, RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["Request", "Surroundings"]
 
 Request = Callable[[Collection[str]], Mapping[str, Response]]  # sends a GET to each URL, within a few seconds
 CHANGES_MAX = 32  # per URL or dependant

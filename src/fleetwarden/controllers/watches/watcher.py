@@ -5,8 +5,6 @@ passed meanwhile, one probe decides. Due steps share one observation and one tra
 separate step.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 
@@ -60,8 +58,6 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import ScalingSignalProvider
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 from fleetwarden.ports.watches import Tally
-
-__all__ = ["BATCH_MAX", "CADENCE", "WORK_KIND", "DeployWatches", "WatchDefaults"]
 
 log = structlog.get_logger(__name__)
 CADENCE = "deploy_watch"

@@ -4,16 +4,12 @@ An approval is useful only while load still justifies its count. One noisy tick 
 evidence does, and so does a longer period without data.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import DesiredState, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
 from fleetwarden.domain.records import Record
-
-__all__ = ["ApprovalValidity", "Says", "Want", "closed", "heard", "unfit"]
 
 MARK_EVERY: Micros = 60 * SECOND  # minimum interval between writes of an unchanged result
 

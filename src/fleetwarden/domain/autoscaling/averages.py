@@ -4,25 +4,12 @@ The formula multiplies an average by the whole count. Replicas that start, crash
 measured load, so they count as 0 for growth. Otherwise each step would multiply the same load again.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService
 from fleetwarden.domain.signals.model import Definition, Sample, SignalKind
-
-__all__ = [
-    "REPLICA_LABELS",
-    "aggregates",
-    "corrected",
-    "is_mean_of_all",
-    "is_pushed_mean",
-    "names_replica",
-    "reporting",
-    "with_silent",
-]
 
 REPLICA_LABELS: Final = frozenset({"pod", "instance"})  # Prometheus tells the replicas of a service apart by these
 _GROUPING: Final = re.compile(r"(?i)\b(by|without)\s*\(([^)]*)\)")

@@ -4,8 +4,6 @@ The field can be copied from an HPA unchanged. Omitted values get the HPA defaul
 rejected.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from fleetwarden.domain.autoscaling.fields import PartProblem, read_mapping
@@ -13,8 +11,6 @@ from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.parsing.quantities import parse_quantity
 from fleetwarden.domain.parsing.values import problem_of_number, problem_of_whole, quoted
 from fleetwarden.domain.specs.scaling import HPA_BEHAVIOR, Behavior, PolicyType, RatePolicy, Rules, Select
-
-__all__ = ["read_behavior"]
 
 _RULES = ("policies", "selectPolicy", "stabilizationWindowSeconds", "tolerance")
 POLICIES_MAX = 16

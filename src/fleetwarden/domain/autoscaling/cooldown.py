@@ -4,14 +4,10 @@ Successful `scale_service` actions from any source count; decisions, dry runs an
 a future timestamp or an invalid row makes the cooldown unknown, which is never treated as expired.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["SKEW_S", "CooldownState", "CooldownView", "cooldown"]
 
 SKEW_S = 5.0  # the setting's default
 

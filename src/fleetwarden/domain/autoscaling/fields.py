@@ -3,8 +3,6 @@
 The first error invalidates the whole block.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from decimal import Decimal
@@ -13,8 +11,6 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, problem_of_number, problem_of_whole, quoted
 from fleetwarden.domain.specs.scaling import CostCeiling, Fallback, Schedule, SignalTarget, Step
 from fleetwarden.domain.specs.windows import read_window
-
-__all__ = ["PartProblem", "read_cost", "read_fallback", "read_mapping", "read_schedules", "read_signals", "read_step"]
 
 SCHEDULES_MAX = 32
 _MONEY = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?")

@@ -1,14 +1,10 @@
 """How long a scaling block needs to grow from its minimum to its maximum under sustained load."""
 
-from __future__ import annotations
-
 import math
 from functools import lru_cache
 
 from fleetwarden.domain.autoscaling.tracking.rates import limited, next_increase_s
 from fleetwarden.domain.specs.scaling import Behavior, ScalingBlock, Select, Step
-
-__all__ = ["growth_time_s"]
 
 
 def growth_time_s(block: ScalingBlock, tick_s: float) -> float | None:

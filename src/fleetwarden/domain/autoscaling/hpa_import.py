@@ -3,8 +3,6 @@
 Every field that affects the count is converted, named in a note, or rejected with its line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from fleetwarden.domain.autoscaling.hpa_keda import KEDA_FIELDS, convert_scaled_object
@@ -14,8 +12,6 @@ from fleetwarden.domain.fleet import ScalingError
 from fleetwarden.domain.identifiers import JsonValue, name_problem
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.records import Record
-
-__all__ = ["VERSIONS", "ImportedHpa", "autoscalers", "import_hpa"]
 
 VERSIONS = {
     "HorizontalPodAutoscaler": ("autoscaling/v1", "autoscaling/v2beta1", "autoscaling/v2beta2", "autoscaling/v2"),

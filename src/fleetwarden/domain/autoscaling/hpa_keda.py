@@ -1,7 +1,5 @@
 """Convert the triggers and options of a KEDA ScaledObject."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 
@@ -10,8 +8,6 @@ from fleetwarden.domain.autoscaling.keda_queues import QUEUE_TRIGGERS, TriggerTy
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.parsing.values import quoted
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
-
-__all__ = ["KEDA_FIELDS", "convert_scaled_object"]
 
 _SOURCE = "set authentication and TLS on the source in signals.yml"
 _NOT_CONVERTED = {

@@ -4,8 +4,6 @@ An AverageValue target on an Object or External metric divides the value by the 
 Every other target is a ratio that multiplies the count, as a per-replica value does.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -20,8 +18,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED
-
-__all__ = ["Conversion", "ImportedSignal", "add_metric", "add_resource"]
 
 _METRICS = {  # by type: its key, the required keys below it, and its target types
     "Resource": ("resource", ("name", "target"), ("Utilization", "AverageValue")),

@@ -3,8 +3,6 @@
 No password is copied: a source names a file for it. Addresses that are not in the manifest become placeholders.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -12,8 +10,6 @@ from typing import Final
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 from fleetwarden.domain.identifiers import JsonValue
-
-__all__ = ["QUEUE_TRIGGERS", "QueueTrigger", "TriggerType"]
 
 PLACEHOLDER: Final = "set-the-host.invalid"
 Metadata = Mapping[str, str]

@@ -4,8 +4,6 @@ A mean such as `avg(rate(…[1m]))` falls only gradually after a scale-up. Until
 load than its value times the lowest count within that range.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container
 from functools import lru_cache
@@ -13,8 +11,6 @@ from typing import Final, NamedTuple
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.signals.model import Definition, Pair, Sample
-
-__all__ = ["LaggingMeans", "lag_of"]
 
 DEFAULT_LAG_S: Final = 60  # of a signal whose range is unknown: a pushed one, or a recording rule
 _RANGE: Final = re.compile(r"\[\s*((?:\d+(?:ms|[smhd]))+)\s*[]:]")

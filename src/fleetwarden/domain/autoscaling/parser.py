@@ -4,8 +4,6 @@ Any error invalidates the whole block, so a misspelt key never falls back to a d
 field, reason and line, and the service is still managed, without the block.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -29,8 +27,6 @@ from fleetwarden.domain.parsing.values import (
     quoted,
 )
 from fleetwarden.domain.specs.scaling import ScalingBlock, SignalTarget, Step
-
-__all__ = ["CONTROLLER_MODES", "FIELDS", "NATIVE", "SIGNALS_MAX", "controller_mode", "read_block"]
 
 NATIVE: Final = "native"
 CONTROLLER_MODES: Final[Mapping[str, str]] = {

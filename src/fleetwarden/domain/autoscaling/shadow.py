@@ -5,8 +5,6 @@ count, so it shows our next step, not where our own scaling would have ended. Pe
 and never interpolated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from typing import Final
@@ -14,8 +12,6 @@ from typing import Final
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.identifiers import Micros, seconds
 from fleetwarden.domain.records import Record
-
-__all__ = ["JUDGED", "UNSEEN", "Comparison", "ShadowRun", "Side", "compare"]
 
 UNSEEN: Final = frozenset({Reason.SKIP_UNOBSERVED.code, Reason.SKIP_UNKNOWN.code})  # even the count was unobserved
 JUDGED: Final = frozenset(

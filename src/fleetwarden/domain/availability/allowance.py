@@ -4,8 +4,6 @@ No sign of progress is reliable, so such a run counts as starting for a fixed ti
 After that a repair restarts a stable revision, with twice the time, and a release is left to a person.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 
@@ -16,16 +14,6 @@ from fleetwarden.domain.availability.crash_loops import outlasts
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.specs.rollout import ALLOWANCE_S_MAX, RolloutBlock
-
-__all__ = [
-    "CRASHES_TOLERATED",
-    "EXCEEDED",
-    "allowance_s",
-    "keeps_crashing",
-    "may_hold_data",
-    "names_database",
-    "with_allowance",
-]
 
 EXCEEDED = "exceeded_allowance_s"  # in a repair's evidence of a replica
 CRASHES_TOLERATED = 1  # a release that the platform restarts more often keeps crashing

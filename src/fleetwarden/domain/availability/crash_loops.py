@@ -3,24 +3,11 @@
 Such a replica may look ready in every run. So a run counts as down until it has outlasted those before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "LONG_RUN",
-    "RUNS_JUDGED",
-    "SHORT_RUN",
-    "EndedRun",
-    "crashes_often",
-    "is_crash_loop",
-    "outlasts",
-    "typical_s",
-]
 
 RUNS_JUDGED = 3
 SHORT_RUN: Micros = 200 * SECOND  # shorter ones make three restarts in ten minutes

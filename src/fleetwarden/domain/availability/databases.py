@@ -1,13 +1,9 @@
 """Judge the health of a service's declared database: its dependencies, direct or indirect, that have a volume. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service, ServiceStatus
-
-__all__ = ["all_dependencies", "database_is_healthy"]
 
 
 def all_dependencies(service: Service, fleet: Mapping[str, Service]) -> list[Service]:

@@ -4,8 +4,6 @@ Substrates report facts about replicas. The first row of `RULES` that matches th
 serve, `Symptoms` can overrule them. Repairs are decided without symptoms, so an alert or a closed port causes none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum, auto
 
@@ -21,19 +19,6 @@ from fleetwarden.domain.fleet import (
     Service,
     ServiceStatus,
 )
-
-__all__ = [
-    "RULES",
-    "Availability",
-    "failed_replicas",
-    "has_failed",
-    "is_failing_with_node",
-    "is_healthy",
-    "is_stop_tolerated",
-    "is_stopped_by_hand",
-    "is_stopping",
-    "judge",
-]
 
 
 class Availability(StrEnum):

@@ -1,7 +1,5 @@
 """Since when a service has not served, or has lacked a replica, and when that has lasted too long. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -11,17 +9,6 @@ from fleetwarden.domain.availability.judgement import Availability, is_stopping,
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "OUTAGE_MIN",
-    "RECONNECT",
-    "Shortage",
-    "continued",
-    "is_overdue",
-    "outage_among",
-    "recovery_time",
-    "restarted_at",
-]
 
 OUTAGE_MIN: Micros = 60 * SECOND  # a start, or a restart of an engine or a plane, may take this long
 RECONNECT: Micros = 60 * SECOND  # twice the default interval of a Docker health check

@@ -1,13 +1,9 @@
 """The evidence that a service does not serve although its replicas are ready: alerts and the port probe. Pure."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.events.model import Severity
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.sentences import clipped, listed, prose
-
-__all__ = ["NO_SYMPTOMS", "OpenAlert", "Symptoms"]
 
 SUMMARY_MAX = 160
 

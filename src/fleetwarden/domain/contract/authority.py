@@ -4,8 +4,6 @@ Each problem names its record, and a unit with a problem accepts no intents. The
 declaration.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
@@ -20,8 +18,6 @@ from fleetwarden.domain.contract.records import (
     WorkloadClass,
 )
 from fleetwarden.domain.records import Record
-
-__all__ = ["Catalogue", "ContractProblem", "check", "domain_problem", "registrations_for", "writer_of"]
 
 OUR_NAME = "fleetwarden"
 _DELEGATES = {"external_hpa": DelegatedController.HPA, "external_keda": DelegatedController.KEDA}

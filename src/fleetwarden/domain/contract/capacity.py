@@ -4,8 +4,6 @@ They run when a count is proposed and again just before it is applied, on data r
 failure is reported with its figures. A request is never adjusted to fit.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.contract.maintenance import window_of
 from fleetwarden.domain.contract.records import OutsideWindow, RegistrationMode, ResourcePool, ScaleUnit
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.records import Record
-
-__all__ = ["CountChange", "Room", "UnitRefusal", "refusal"]
 
 
 class CountChange(Record):

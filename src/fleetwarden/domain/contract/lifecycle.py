@@ -4,31 +4,12 @@ A ScaleIntent is written once, with its decision; its state lives in the store's
 query text.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from itertools import pairwise
 
 from fleetwarden.domain.actions import LeaseFence, Verdict
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "FAILURE_CODES",
-    "SCHEMA_VERSION",
-    "ExecutionPhase",
-    "IntentOperation",
-    "ObservedOutcome",
-    "OutcomeEvidence",
-    "OutcomeStatus",
-    "RollbackEvidence",
-    "ScaleDecision",
-    "ScaleExecution",
-    "ScaleIntent",
-    "SignalSummaryRef",
-    "chain_problems",
-    "intent_id",
-]
 
 SCHEMA_VERSION = "1"
 FAILURE_CODES = frozenset(

@@ -1,14 +1,10 @@
 """A unit's maintenance window, evaluated exactly as those of policies are."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from fleetwarden.domain.contract.records import UnitMaintenance
 from fleetwarden.domain.parsing.nodes import Findings, located
 from fleetwarden.domain.specs.windows import MaintenanceWindow, read_window
-
-__all__ = ["window_of"]
 
 
 @lru_cache(maxsize=1024)

@@ -4,8 +4,6 @@ All are optional. The generated defaults never refuse anything: one pool sized t
 one failure domain. Invalid entries get no defaults: an invalid pool is dropped and its units accept no new count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.domain.contract.authority import Catalogue, registrations_for
@@ -28,8 +26,6 @@ from fleetwarden.domain.parsing.values import described, whole, word
 from fleetwarden.domain.parsing.values import text as text_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import DAYS, read_window
-
-__all__ = ["DEFAULT", "CountBounds", "Declared", "UnitSpec", "assemble", "read_declared", "read_unit"]
 
 DEFAULT = "default"
 _POOL = ("capacity", "headroom", "quota", "failure_domain", "offline")

@@ -4,31 +4,11 @@ Each record is deeply immutable and validates itself, raising ValueError that na
 in `authority`. One replica uses one unit of capacity.
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 
 from fleetwarden.domain.contract.lifecycle import SCHEMA_VERSION
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "LIFECYCLE_CADENCES",
-    "UNITS_MAX",
-    "Cadence",
-    "ControllerRegistration",
-    "DelegatedController",
-    "FailureDomain",
-    "OfflineRecovery",
-    "OutsideWindow",
-    "RegistrationMode",
-    "ResourcePool",
-    "RollbackPolicy",
-    "ScaleUnit",
-    "UnitMaintenance",
-    "UnitQuota",
-    "WorkloadClass",
-]
 
 UNITS_MAX = 1_000_000_000
 REPLICAS_MAX = 100_000

@@ -4,8 +4,6 @@ Classification is conservative: an unknown severity gets the sender type's defau
 an explicit down alert is an outage. Resource pressure takes precedence over down, and never causes a restart.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import lru_cache, wraps
@@ -13,20 +11,6 @@ from itertools import pairwise
 from typing import Final
 
 from fleetwarden.domain.events.model import EventClass, FleetEvent, Phase, Severity
-
-__all__ = [
-    "CLASS_LABEL",
-    "class_of",
-    "is_advisory",
-    "is_no_data",
-    "is_notice",
-    "is_test",
-    "phase_of",
-    "pressed",
-    "severity_of",
-    "source_of",
-    "stated_class",
-]
 
 CLASS_LABEL: Final = "fleetwarden_class"
 _SOURCES: Final = {"uptimekuma": "uptime-kuma", "kuma": "uptime-kuma"}

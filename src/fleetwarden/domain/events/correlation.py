@@ -4,8 +4,6 @@ Events can be duplicated, reordered or lost. An outage is identified by the send
 events within `SAME_WITHIN` are duplicates. A late event is stored but does not override a newer one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final
@@ -16,8 +14,6 @@ from fleetwarden.domain.events.classification import is_advisory
 from fleetwarden.domain.events.model import SILENT_MAX, UNHEARD, AlertState, EventClass, FleetEvent, Phase, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = ["SAME_WITHIN", "Placed", "outages_among", "place"]
 
 SAME_WITHIN: Final[Micros] = 300 * SECOND  # deduplication window for events without a time; longer than sender retries
 

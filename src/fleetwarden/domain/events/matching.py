@@ -5,8 +5,6 @@ wins. A tie matches nothing, so an ambiguous event acts on neither service. Unma
 action.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
@@ -16,8 +14,6 @@ from fleetwarden.domain.globs import Glob
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, text
 from fleetwarden.domain.records import Record
-
-__all__ = ["DEFAULT_LABELS", "Match", "Matcher", "read_match"]
 
 type Match = tuple[tuple[str, str], ...]  # (label, glob) pairs that must all match
 _UNDERSCORES: Final = str.maketrans("./", "__")

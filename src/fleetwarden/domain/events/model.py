@@ -4,8 +4,6 @@ An event is evidence, never a command. Its severity, phase and class are stored 
 again. An alert groups the firing and resolved events that share a fingerprint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from enum import StrEnum
@@ -15,20 +13,6 @@ import msgspec
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, show_id
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.wall_time import from_wall
-
-__all__ = [
-    "DISMISSED",
-    "FORMAT_LABEL",
-    "RESOLVE_WITHIN",
-    "SILENT_MAX",
-    "UNHEARD",
-    "AlertState",
-    "EventClass",
-    "FleetEvent",
-    "Phase",
-    "Severity",
-    "StoredEvent",
-]
 
 FORMAT_LABEL = "fleetwarden_format"
 RESOLVE_WITHIN: Micros = 180 * SECOND  # a scrape, a rule evaluation and a delivery, at a minute each

@@ -4,8 +4,6 @@ Undeclared senders can still use a token. Declaring one adds signature authentic
 for missed alerts. Any error rejects the whole file, since partial keys could admit or lock out the wrong sender.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, is_version_1, number, quoted, text, texts, word
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.sources import read_headers, read_tls, url_problem
-
-__all__ = ["EventSource", "EventsDocument", "Polling", "read_events_file"]
 
 SOURCES_MAX: Final = 64
 SECRETS_MAX: Final = 2  # old and new key during rotation

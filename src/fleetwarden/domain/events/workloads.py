@@ -4,16 +4,12 @@ A substrate block describes its `Workload`. An alert's labels and a workload are
 lookup takes the same time in a fleet of any size.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final, Protocol, runtime_checkable
 
 from fleetwarden.domain.records import Record
-
-__all__ = ["WORKLOAD_LABELS", "HasWorkload", "Key", "Workload", "WorkloadKind", "container_keys", "workload_keys"]
 
 
 class WorkloadKind(StrEnum):

@@ -4,8 +4,6 @@ The first rule of `ADVICE` that applies decides. A person may take the first ste
 to be safe, and possible now.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
@@ -41,17 +39,6 @@ from fleetwarden.domain.releases.history import APPROVAL, Origin
 from fleetwarden.domain.releases.rollback import Escalate
 from fleetwarden.domain.releases.rollback_decision import target_of
 from fleetwarden.domain.sentences import clipped, prose
-
-__all__ = [
-    "ADVICE",
-    "STUCK_MIN",
-    "TEXT_MAX",
-    "Advice",
-    "advise",
-    "obstacle_text",
-    "release_failure",
-    "rollback_failure",
-]
 
 TEXT_MAX = 500
 STUCK_MIN: Micros = 30 * SECOND  # a replica has to be starting for this long before its restart is offered

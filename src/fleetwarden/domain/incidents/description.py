@@ -1,7 +1,5 @@
 """Make the title and the cause of a fault from its state, and add the advice from `advice.py`."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
@@ -35,8 +33,6 @@ from fleetwarden.domain.releases import versions
 from fleetwarden.domain.releases.history import FailureCause, Release
 from fleetwarden.domain.sentences import clipped, listed
 from fleetwarden.domain.watches.serving import is_unanswered
-
-__all__ = ["describe", "describe_invalid", "describe_undeclared"]
 
 _EARLIER = "its earlier revision"
 _FAILING_CHANGES = {Kind.DEPLOY: "cannot be deployed", Kind.SCALE: "cannot be scaled"}

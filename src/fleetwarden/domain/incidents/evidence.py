@@ -1,14 +1,10 @@
 """Choose what a message quotes to explain an incident."""
 
-from __future__ import annotations
-
 import re
 
 from fleetwarden.domain.failures import Failing
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.reasons import Reason, sentences
-
-__all__ = ["cause_and_output"]
 
 _EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
 _LINK = re.compile(r"https?://")

@@ -1,7 +1,5 @@
 """Assess the fault of one service: first its state, then the urgency of its notification, and its text last."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.availability.outages import OUTAGE_MIN, Shortage
@@ -12,8 +10,6 @@ from fleetwarden.domain.incidents.model import Fault, Reason
 from fleetwarden.domain.incidents.situation import Delays, Situation
 from fleetwarden.domain.incidents.states import advance, unobserved, withdrawn
 from fleetwarden.domain.incidents.urgency import Urgency, urgency
-
-__all__ = ["assess", "assess_invalid", "assess_undeclared"]
 
 REGISTRY = "registry"  # stands for the observer of services whose entries are invalid
 

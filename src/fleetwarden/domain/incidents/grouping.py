@@ -1,7 +1,5 @@
 """Group faults by root cause. A fault never leaves its incident, so groups only grow or merge."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 
@@ -11,8 +9,6 @@ from fleetwarden.domain.incidents.remedies import decision_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, group_scope
 from fleetwarden.domain.records import Record
-
-__all__ = ["Group", "grouped", "roots"]
 
 BURST: Micros = 60 * SECOND
 SEPARATE_MAX = 3  # more unrelated failures within a burst are one incident, whether or not a breaker opens

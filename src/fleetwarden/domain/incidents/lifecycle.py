@@ -1,7 +1,5 @@
 """Update an incident from its group of faults, and record that it was notified, resolved or merged."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -11,8 +9,6 @@ from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident,
 from fleetwarden.domain.incidents.notifying import CRITICAL
 from fleetwarden.domain.incidents.remedies import decision_key, news_key
 from fleetwarden.domain.lifecycles import FaultState
-
-__all__ = ["advanced", "merged", "notified", "resolved"]
 
 ONSET: Micros = 15 * SECOND  # a failure at most this long before a breaker opened may represent the storm
 STEADY: Micros = 60 * SECOND  # a person takes a service that has served this long to be repaired

@@ -1,7 +1,5 @@
 """The records: a `Fault` for each failing service, and an `Incident` for each set of faults with one cause."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum, auto
 
@@ -10,21 +8,6 @@ from fleetwarden.domain.identifiers import Micros, show_id
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "PREFIX",
-    "Affected",
-    "Entry",
-    "Fault",
-    "Handler",
-    "Incident",
-    "IncidentKind",
-    "NextStep",
-    "Output",
-    "Reason",
-    "ReleaseState",
-    "Remedy",
-]
 
 PREFIX = "INC"
 

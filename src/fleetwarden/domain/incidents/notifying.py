@@ -4,8 +4,6 @@ An incident is notified once it is due. After that, each rule of `REASONS_TO_REP
 under the same key, and the first rule that applies decides the severity.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -14,8 +12,6 @@ from fleetwarden.domain.incidents.model import Fault, Handler, Incident, Reason,
 from fleetwarden.domain.incidents.remedies import news_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.records import Record
-
-__all__ = ["CRITICAL", "ERROR", "REASONS_TO_REPEAT", "REMIND_AFTER", "new_outages", "severity_due", "unannounced"]
 
 CRITICAL, ERROR = "critical", "error"
 GATHER: Micros = 3 * SECOND  # the first notification waits until no service has joined for this long

@@ -1,7 +1,5 @@
 """The next steps of a failing service: what a person can do about its block, its approvals or its failed release."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -13,39 +11,6 @@ from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import NextStep, Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.next_steps import Verb, command_of
-
-__all__ = [
-    "abort",
-    "abort_rollback",
-    "approve",
-    "approve_all",
-    "clear_breaker",
-    "clear_quarantine",
-    "confirm",
-    "correct_entry",
-    "decision_key",
-    "dismiss_alerts",
-    "explained",
-    "fix_forward",
-    "follow_rollback",
-    "follow_rollout",
-    "for_block",
-    "inspect",
-    "news_key",
-    "promote",
-    "read_outcome",
-    "restart",
-    "restore_by_hand",
-    "restore_rest",
-    "restore_snapshot",
-    "reunite",
-    "roll_back",
-    "roll_back_if_stuck",
-    "roll_back_update",
-    "start_anyway",
-    "try_it",
-    "unblock",
-]
 
 _IF_STUCK = "If it is stuck, roll it back"
 _PREVIOUS = "its previous revision"

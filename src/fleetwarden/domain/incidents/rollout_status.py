@@ -1,7 +1,5 @@
 """What incidents need to know about a rollout. No other module of incidents reads the fields of `Rollout`."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from fleetwarden.domain.identifiers import Micros
@@ -10,8 +8,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.rollouts.stalls import stall_report
-
-__all__ = ["RolloutState", "RolloutStatus", "has_begun_job", "has_made_backup", "idle_since", "status_of"]
 
 
 class RolloutState(Enum):

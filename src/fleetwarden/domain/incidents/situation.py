@@ -1,7 +1,5 @@
 """The input for the assessment of one service, and the questions that several steps of the assessment ask about it."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
 from fleetwarden.domain.availability.judgement import Availability, has_failed, judge
 from fleetwarden.domain.availability.outages import Shortage
@@ -18,20 +16,6 @@ from fleetwarden.domain.releases import versions
 from fleetwarden.domain.releases.history import Origin, Release, running_revisions
 from fleetwarden.domain.releases.rollback import Nothing
 from fleetwarden.domain.releases.rollback_decision import Decision
-
-__all__ = [
-    "APPROVAL_CAUSES",
-    "RELAPSE",
-    "REPAIRS",
-    "REPEATED_FAILURE",
-    "SHOWN_MIN",
-    "Delays",
-    "Escalation",
-    "Situation",
-    "failed_at",
-    "is_repair",
-    "is_unobserved",
-]
 
 SHOWN_MIN: Micros = 4 * SECOND  # every other controller has a pass within this time, and so sees a change
 RETRY_MAX: Micros = 480 * SECOND  # the longest backoff, and the wait for the next pass

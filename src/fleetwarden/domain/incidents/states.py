@@ -4,8 +4,6 @@ A reported failure is a fault at once, and so is a shortage of replicas that has
 so a fault is deleted only after a successful watch or a while of health. A lost observation ends nothing.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from msgspec.structs import replace
@@ -21,8 +19,6 @@ from fleetwarden.domain.incidents.rollout_status import RolloutState
 from fleetwarden.domain.incidents.situation import RELAPSE, SHOWN_MIN, Delays, Situation
 from fleetwarden.domain.lifecycles import FAULT, FaultState, Phase
 from fleetwarden.domain.records import Record
-
-__all__ = ["Finding", "Transition", "advance", "outage_delay", "unobserved", "withdrawn"]
 
 STABLE: Micros = 30 * SECOND  # of health, after which a recovering fault is deleted
 STABLE_AFTER_RELAPSE: Micros = 300 * SECOND

@@ -1,7 +1,5 @@
 """Make the title, the progress and the next steps of an incident from those of its faults."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -15,8 +13,6 @@ from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import Breaker
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.sentences import capitalised, listed, sentence
-
-__all__ = ["attributed_cause", "notification_text", "recovery_title", "summarized"]
 
 STEPS_MAX = 4
 FEW_RECORDED_MAX = 250  # half of the services that an incident can list

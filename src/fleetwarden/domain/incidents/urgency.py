@@ -3,8 +3,6 @@
 For a failing service, the first rule of `REASONS` that applies decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -15,8 +13,6 @@ from fleetwarden.domain.incidents.model import Fault, Reason
 from fleetwarden.domain.incidents.situation import RELAPSE, Delays, Situation, failed_at
 from fleetwarden.domain.incidents.states import Finding, Transition, outage_delay
 from fleetwarden.domain.records import Record
-
-__all__ = ["REASONS", "Urgency", "urgency"]
 
 FOLLOW_UP_MAX: Micros = 20 * SECOND  # a failed release waits this long for its rollback to be decided
 VERDICT_MAX: Micros = 45 * SECOND  # a failing release waits at least this long for the verdict of its watch

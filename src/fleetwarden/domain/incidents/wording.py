@@ -1,7 +1,5 @@
 """The sentences about an incident that notifications, the CLI and the console share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.actions import Kind
@@ -9,8 +7,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.sentences import listed
-
-__all__ = ["action_phrase", "impact"]
 
 
 def action_phrase(kind: str, params: Mapping[str, JsonValue]) -> str:

@@ -3,8 +3,6 @@
 A story that needs nobody is told once, when it has ended. Until then it is on the target's agenda, which is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from enum import StrEnum, auto
@@ -16,20 +14,6 @@ from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.wall_time import to_wall
-
-__all__ = [
-    "DAY",
-    "OFFERED",
-    "REPEATED_REPAIRS",
-    "Agenda",
-    "Ending",
-    "ReportLine",
-    "Topic",
-    "Waiting",
-    "is_report_due",
-    "local_time",
-]
-
 
 MINUTE: Micros = 60 * SECOND
 DAY: Micros = 24 * 60 * MINUTE

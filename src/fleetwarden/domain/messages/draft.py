@@ -1,7 +1,5 @@
 """A plan in the making: one target's agenda, and the messages that it will get."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
@@ -10,8 +8,6 @@ from fleetwarden.domain.messages.agenda import Agenda, Ending, Waiting
 from fleetwarden.domain.messages.model import IncidentGoesOn, Message, Recipient, Records, Story
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
-
-__all__ = ["Draft"]
 
 
 class Draft:

@@ -1,7 +1,5 @@
 """The lines of a report, as reasons."""
 
-from __future__ import annotations
-
 from enum import auto
 
 from fleetwarden.domain.actions import ActionRequest, OutboxRecord
@@ -16,8 +14,6 @@ from fleetwarden.domain.rollouts.report import warnings_of
 from fleetwarden.domain.sentences import clipped
 from fleetwarden.domain.updates.changes import VersionChange
 from fleetwarden.domain.updates.model import Update, UpdateState
-
-__all__ = ["Line", "offered", "passed_over", "repaired", "routine", "updated"]
 
 TEXT_MAX = 400  # of each fact, so that an agenda stays small
 

@@ -1,7 +1,5 @@
 """What the notifier reads, and the messages that it plans."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from datetime import UTC, tzinfo
 from typing import NamedTuple, Protocol
@@ -19,19 +17,6 @@ from fleetwarden.domain.releases.history import Release
 from fleetwarden.domain.updates.changes import VersionChange
 from fleetwarden.domain.updates.model import Update
 from fleetwarden.domain.watches.watch import DeployWatch
-
-__all__ = [
-    "ApprovalAsked",
-    "FailedRelease",
-    "IncidentEnded",
-    "IncidentFacts",
-    "IncidentGoesOn",
-    "Message",
-    "Recipient",
-    "Records",
-    "Report",
-    "Story",
-]
 
 
 class Recipient(NamedTuple):

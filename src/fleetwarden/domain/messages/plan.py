@@ -4,8 +4,6 @@ A pager, a webhook or a plug-in gets each notice that its routes select, once. A
 story: `stories.take` decides what becomes of a notice, and `review` tells the stories that have ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace
@@ -19,8 +17,6 @@ from fleetwarden.domain.messages.stories import begins_report_line, stands_alone
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, NoticeKind
-
-__all__ = ["plan"]
 
 PAGING = (CRITICAL, "error")
 

@@ -1,7 +1,5 @@
 """Go through a quiet target's agenda: tell the stories that have ended, and send the report."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 
@@ -18,8 +16,6 @@ from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.releases.versions import UNSAVED
 from fleetwarden.domain.updates.model import UpdateState
-
-__all__ = ["review"]
 
 AGENDA_BYTES_MAX = 200_000  # a larger agenda would not fit the store, so everything on it is told at once
 STOPS_NAMED_MAX = 100

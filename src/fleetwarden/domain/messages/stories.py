@@ -4,8 +4,6 @@ A notice only says that a record has changed. That record decides the result: a 
 nothing. A notice that belongs to no story is sent as it is.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Source
@@ -25,8 +23,6 @@ from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Untyped
 from fleetwarden.domain.reconciliation.overrides import ForeignField
-
-__all__ = ["begins_report_line", "stands_alone", "take"]
 
 _REPEATING = (Source.FOLLOW, Source.RECONCILER, Source.AUTOSCALER)  # they ask again when an approval has expired
 _DELAYED = (IncidentKind.DEGRADED, IncidentKind.UNOBSERVED)  # these have waited before their first notice

@@ -4,8 +4,6 @@ Many services do not say whether they refuse one message or all of them. First a
 separately: a message that keeps failing slows only the retries, and first attempts slow down once they fail too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -13,8 +11,6 @@ from typing import Final
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.notifications.grouping import Delivery, retry_after
 from fleetwarden.domain.notifications.kinds import NoticeKind
-
-__all__ = ["TargetBackoff"]
 
 _FREE_FAILURES: Final = 2  # first attempts that may fail in a row before the next one waits
 

@@ -1,12 +1,8 @@
 """Shortens a message to a target's limit."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Callable
-
-__all__ = ["fit", "without_links"]
 
 _MARK = "…"
 _LAST_LINK = re.compile(r" https?://\S+$", re.MULTILINE)

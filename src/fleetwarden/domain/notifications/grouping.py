@@ -5,8 +5,6 @@ the per-window limit are counted in one overflow message, so no notice goes unco
 from both, because its alert could not be resolved otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Final
@@ -17,23 +15,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.lifecycles import Lifecycle
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "ATTEMPTS_MAX",
-    "CRITICAL",
-    "DELIVERY",
-    "LINES_MAX",
-    "OPEN_MESSAGES",
-    "PER_WINDOW_MAX",
-    "WINDOW",
-    "Delivery",
-    "DeliveryState",
-    "Fields",
-    "Line",
-    "RoutedNotice",
-    "fold",
-    "retry_after",
-]
 
 CRITICAL: Final = "critical"
 WINDOW: Final[Micros] = 30 * SECOND  # grouping delay for non-critical notices

@@ -1,14 +1,10 @@
 """The kinds of notification that routes select."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Final
 
 from fleetwarden.domain.identifiers import JsonValue
-
-__all__ = ["ABOUT_HEALTH", "NoticeKind", "kind_of"]
 
 
 class NoticeKind(StrEnum):

@@ -4,8 +4,6 @@ Any error rejects the whole file, because partial routing would silently skip re
 never appear in error messages.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.spellings import as_time_of_day
 from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, text, word
 from fleetwarden.domain.records import Record
-
-__all__ = ["SEVERITIES", "TARGETS_MAX", "NotifyDocument", "Route", "Target", "is_http", "read_notify_file"]
 
 SEVERITIES = ("critical", "error", "warning", "info")
 KINDS = tuple(kind.value for kind in NoticeKind)

@@ -1,13 +1,9 @@
 """Dotted paths into a JSON document, such as `queues.0.size`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 
 from fleetwarden.domain.identifiers import JsonValue
-
-__all__ = ["value_at"]
 
 
 def value_at(value: JsonValue, path: str) -> JsonValue:

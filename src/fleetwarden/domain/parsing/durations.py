@@ -1,10 +1,6 @@
 """Durations with units, such as 500ms, 5m and 1h30m, in files, settings and command-line options."""
 
-from __future__ import annotations
-
 import re
-
-__all__ = ["DURATION", "parse_duration"]
 
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
 _PART = r"([0-9]{1,9}(?:\.[0-9]{1,6})?)(ms|[smhdw])"

@@ -5,15 +5,11 @@ Shells, systemd and Compose also read it and disagree on edge cases, so only the
 include values, which may be secrets.
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec
 
 from fleetwarden.domain.errors import Problem
-
-__all__ = ["Assignment", "parse_env"]
 
 _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?(?P<name>[A-Za-z_][A-Za-z0-9_]*)=(?P<rest>.*)")
 _SINGLE = re.compile(r"'(?P<text>[^']*)'(?P<after>.*)")

@@ -4,8 +4,6 @@ An adapter builds the tree and `domain` validates it, so every error can name it
 text, which distinguishes `off` from `false`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
@@ -14,9 +12,6 @@ import msgspec
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.durations import parse_duration
-
-__all__ = ["Findings", "Node", "located"]
-
 
 # Keys of similar tools, for hints.
 SYNONYMS = {"environment": "env", "working_dir": "cwd", "directory": "cwd", "numprocs": "replicas"}

@@ -1,11 +1,7 @@
 """Resource quantities with SI or binary suffixes, such as 500m, 1Gi and 2e3."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
-
-__all__ = ["parse_quantity"]
 
 _SUFFIXES = {
     **{name: Decimal(1000) ** power for power, name in enumerate(("n", "u", "m", "", *"kMGTPE"), -3)},

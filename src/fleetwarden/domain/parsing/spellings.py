@@ -4,13 +4,9 @@ Such a value is plain text, and keeps its quotes in Compose's list form. Each re
 meaning. It returns None for the others, which the caller reports.
 """
 
-from __future__ import annotations
-
 import re
 
 from fleetwarden.domain.parsing.durations import parse_duration
-
-__all__ = ["as_boolean", "as_hours", "as_list", "as_seconds", "as_time_of_day", "as_urls", "unquoted"]
 
 _QUOTES = "\"'"
 _YES = ("true", "t", "yes", "y", "on", "1")

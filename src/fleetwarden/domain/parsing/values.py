@@ -4,27 +4,11 @@ On error a reader records a problem under the field's name and returns None, so 
 coercion: "3" is not a count, true is not 1, and 1.10 is a number that has already lost its trailing zero.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-
-__all__ = [
-    "close",
-    "described",
-    "is_version_1",
-    "number",
-    "problem_of_number",
-    "problem_of_whole",
-    "quoted",
-    "text",
-    "texts",
-    "whole",
-    "word",
-]
 
 SHOWN_MAX = 60
 _SPELLED_DURATION = re.compile(r"(\d{1,9}) ?(day|hour|hr|minute|min|second|sec)s?", re.IGNORECASE)

@@ -7,8 +7,6 @@ The steps are confirm (probe the service), decide (evaluate policy), act (wait f
 for its result), resolved (wait for the alert to resolve), notify, escalate (hand over to an operator) and wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from fnmatch import fnmatchcase
@@ -21,39 +19,6 @@ from fleetwarden.domain.events.model import UNHEARD, EventClass, Phase, Severity
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "AWAITS_APPROVAL",
-    "BUILT_IN",
-    "ESCALATE_KINDS",
-    "FAILURES_MAX",
-    "FLAPS_MIN",
-    "FLAP_WINDOW",
-    "READY",
-    "REMEDIATED",
-    "RESOLVED_FIRST",
-    "STILL_FIRING",
-    "End",
-    "Entry",
-    "Playbook",
-    "PlaybookEntry",
-    "PlaybookStep",
-    "StepKind",
-    "When",
-    "awaited_approval",
-    "built_in",
-    "describe_failure",
-    "done_by",
-    "failures_in_a_row",
-    "first_failure",
-    "has_helped",
-    "has_resolved",
-    "inert",
-    "is_unreported",
-    "linear",
-    "look_up",
-    "rests_on_alert",
-]
 
 FLAP_WINDOW: Micros = 1800 * SECOND
 FLAPS_MIN = 3  # outages of a service within the window that make it flapping

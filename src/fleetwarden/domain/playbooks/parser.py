@@ -3,8 +3,6 @@
 Any error rejects the whole file, so that a partly parsed playbook never runs. Steps cannot contain commands.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -27,16 +25,6 @@ from fleetwarden.domain.playbooks.model import (
     StepKind,
     When,
 )
-
-__all__ = [
-    "PLAYBOOKS_MAX",
-    "STEPS_MAX",
-    "WAIT_MAX_S",
-    "asked_problem",
-    "key_problem",
-    "read_playbooks_file",
-    "steps_problem",
-]
 
 PLAYBOOKS_MAX = 100
 STEPS_MAX = 20

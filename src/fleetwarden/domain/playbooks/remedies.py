@@ -4,15 +4,11 @@ A remedy is an action that an alert justifies although the service may look heal
 more replicas. It is needed for as long as its alert fires.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from fleetwarden.domain.actions import REMEDY, ActionRequest
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.records import Record
-
-__all__ = ["Remedy", "count_limit", "remedy_of", "with_remedy"]
 
 
 class Remedy(Record, omit_defaults=True):

@@ -5,8 +5,6 @@ empty team list deliberately means that nobody can approve, so the request can o
 must never weaken a quorum. Roles and tokens are checked elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -18,10 +16,6 @@ from fleetwarden.domain.identifiers import JsonValue, name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import quoted, whole
 from fleetwarden.domain.records import Record
-
-__all__ = ["COUNT_MAX", "TEAMS_MAX", "Approvers", "combined", "needed_for", "plain", "read_approvers", "read_teams"]
-__all__ += ["Progress", "counted", "describe_approvers", "describe_needed", "each_of", "either", "progress"]
-__all__ += ["progress_of", "vote_problem"]
 
 COUNT_MAX = 20
 TEAMS_MAX = 20

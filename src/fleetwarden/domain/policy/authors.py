@@ -4,8 +4,6 @@ A command gives a service new goals, such as a state or a count. The action that
 rules of its author as well as those of its controller, and the author cannot approve it.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 
 from msgspec.structs import replace
@@ -17,20 +15,6 @@ from fleetwarden.domain.policy.approvers import Approvers, each_of, plain
 from fleetwarden.domain.policy.budgets import ACCOUNT
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "RUNNING",
-    "Aspect",
-    "Author",
-    "Goal",
-    "author_named_in",
-    "count_goal",
-    "goal_of",
-    "goals_of",
-    "override_goals",
-    "version_goal",
-    "with_authors_ruling",
-]
 
 _BY_STRICTNESS = (Verdict.ALLOW, Verdict.ALLOW_NOTIFY, Verdict.QUEUE_APPROVAL, Verdict.DENY)
 

@@ -5,8 +5,6 @@ length W ends now and is open at its start: a use exactly W ago no longer counts
 counts: a clock that was stepped back must not open a budget.  Nothing here decides what follows from a full budget.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import islice
@@ -15,25 +13,6 @@ from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "ACCOUNT",
-    "CHARGED",
-    "MAX_USES",
-    "MAX_WINDOW_S",
-    "SHARED",
-    "AccountLedger",
-    "Accounts",
-    "BlastRadius",
-    "BlastUse",
-    "BudgetLedger",
-    "RateLimit",
-    "RateUse",
-    "Use",
-    "Wave",
-    "blast",
-    "rate",
-]
 
 CHARGED = "charged"  # the code of a decision that uses a budget slot and authorises nothing
 ACCOUNT = "budget_of"  # in a decision's numbers: the caller whose own budgets it belongs to

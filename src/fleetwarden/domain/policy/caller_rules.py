@@ -6,15 +6,11 @@ identity loosens a rule that names a caller, and none lifts a prohibition. Only 
 team's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Tier
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule, ranked
 from fleetwarden.domain.records import Record
-
-__all__ = ["Binding", "binding"]
 
 
 class Binding(Record):

@@ -4,8 +4,6 @@ Parsing is strict, so a misspelt expectation cannot pass unchecked. Cases are ev
 live plane.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 
@@ -19,12 +17,11 @@ from fleetwarden.domain.parsing.values import is_version_1, number, quoted, text
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.budgets import MAX_USES
 from fleetwarden.domain.policy.command_cases import CommandCase, declared_irreversible, judge_command, read_command
-from fleetwarden.domain.policy.engine import Policy, Ruling, Situation
+from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.engine import Ruling, Situation
 from fleetwarden.domain.policy.inputs import Rows, micros_of, override_of, request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.records import Record
-
-__all__ = ["CASES_MAX", "Case", "CasesFile", "doubt", "judge", "read_cases"]
 
 CASES_MAX = 10_000
 AGO_MAX_S = 366 * 86_400

@@ -7,8 +7,6 @@ The breaker opens at max(a number, a share) of the fleet or of a group of three 
 below that, or when an operator clears it.  If the failures of one host have opened it, it spares the other hosts.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 
@@ -19,22 +17,6 @@ from fleetwarden.domain.availability.judgement import Availability, judge
 from fleetwarden.domain.fleet import ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "CALM",
-    "FLEET",
-    "IN_FLIGHT",
-    "RECENT",
-    "Breaker",
-    "BreakerHistory",
-    "StormLimits",
-    "Storms",
-    "UnhealthyCount",
-    "after_clear",
-    "count_unhealthy",
-    "group_scope",
-    "step",
-]
 
 RECENT: Micros = 600 * SECOND  # how long a failed service counts as unhealthy
 CALM: Micros = 300 * SECOND  # time below the threshold before the breaker closes

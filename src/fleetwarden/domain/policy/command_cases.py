@@ -1,7 +1,5 @@
 """Commands as `policy test` and `policy explain` describe them, judged by the function that the plane calls."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -12,12 +10,11 @@ from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.policy import commands, engine, validation
 from fleetwarden.domain.policy.budgets import BudgetLedger
 from fleetwarden.domain.policy.commands import CLEAR_STORM, LIFT_FREEZE, RESOLVE_DRIFT, SET_FREEZE, Command, Pin
-from fleetwarden.domain.policy.engine import BUILT_IN, Policy, Ruling, Situation
+from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.engine import BUILT_IN, Ruling, Situation
 from fleetwarden.domain.policy.inputs import request_of, request_problem
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.records import Record
-
-__all__ = ["COMMANDS", "WHOLE_FLEET", "CommandCase", "declared_irreversible", "judge_command", "read_command"]
 
 Fields = Mapping[str, JsonValue]
 Fleet = Mapping[str, Fields]

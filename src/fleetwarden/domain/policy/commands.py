@@ -5,8 +5,6 @@ not refuse it, because the gate applies that rule to every action that follows. 
 destroys something, so such a command is judged like an action itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum, auto
 
@@ -19,24 +17,6 @@ from fleetwarden.domain.policy.engine import BUILT_IN, Ruling
 from fleetwarden.domain.policy.inputs import STAND_INS
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule, ranked
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "CLEAR_STORM",
-    "COMMAND_KINDS",
-    "LIFT_FREEZE",
-    "RESOLVE_DRIFT",
-    "SET_FREEZE",
-    "Command",
-    "Pin",
-    "clear_commands",
-    "command_request",
-    "decide_command",
-    "handover_commands",
-    "irreversible_rollback",
-    "mode_refusal",
-    "override_commands",
-    "removal_command",
-]
 
 COMMAND_KINDS = SET_FREEZE, LIFT_FREEZE, CLEAR_STORM, RESOLVE_DRIFT = (
     "set_freeze",

@@ -4,8 +4,6 @@ Kinds overlap in what they change. A request must be allowed under the kind of e
 choice of kind would be a way around a rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from enum import Enum, auto
 
@@ -17,8 +15,6 @@ from fleetwarden.domain.policy.approvers import Approvers, each_of, plain
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.validation import may_ask
 from fleetwarden.domain.records import Record
-
-__all__ = ["IMPLIED_KIND", "IMPLIES", "Effect", "Exemption", "State", "effects", "restated", "strictest"]
 
 IMPLIED_KIND = "implied_kind"  # in `Ruling.numbers`, where the ruling of an implied kind was the stricter one
 IMPLIES = "implies"  # in `Ruling.numbers`: every implied kind, which are those that its approval covers

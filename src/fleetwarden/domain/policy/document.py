@@ -4,8 +4,6 @@ A policy is immutable and replaced whole.  The built-in one is a constant, so th
 test compares it with the copy in `data/action-policy.default.yml`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -17,21 +15,6 @@ from fleetwarden.domain.policy.approvers import Approvers, each_of, either
 from fleetwarden.domain.policy.caller_rules import Binding, binding
 from fleetwarden.domain.policy.rules import OLD_SECRET, SHIPPED_NAME, STRICTNESS, Defaults, Rule, RuleIndex
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "SHIPPED",
-    "SHIPPED_TEXT",
-    "Options",
-    "Policy",
-    "account_of",
-    "caller_approvers",
-    "caller_rule",
-    "caller_rules",
-    "deciding_rule",
-    "general_rule",
-    "pending_limit",
-    "quorum_rules",
-]
 
 SHIPPED_TEXT = """\
 # The built-in policy. It applies until a policy.yml has been loaded: every change to the fleet requires approval,

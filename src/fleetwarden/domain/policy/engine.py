@@ -7,8 +7,6 @@ grant waives exactly those. It fails closed: an internal error is a denial, neve
 It never guesses a limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -30,8 +28,6 @@ from fleetwarden.domain.policy.budgets import (
     RateUse,
 )
 from fleetwarden.domain.policy.document import (
-    SHIPPED,
-    Options,
     Policy,
     account_of,
     caller_approvers,
@@ -40,29 +36,10 @@ from fleetwarden.domain.policy.document import (
     general_rule,
     pending_limit,
 )
-from fleetwarden.domain.policy.parser import read_override, read_policy
 from fleetwarden.domain.policy.rules import STRICTNESS, Defaults, Rule
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
 from fleetwarden.domain.wall_time import to_wall
-
-__all__ = [
-    "BUILT_IN",
-    "DEFAULTS",
-    "PENDING",
-    "SHIPPED",
-    "UNCONFIRMED",
-    "Options",
-    "Policy",
-    "Rule",
-    "Ruling",
-    "Situation",
-    "decide",
-    "deciding_rule",
-    "read_override",
-    "read_policy",
-    "refuse",
-]
 
 AUTO, AUTO_NOTIFY, APPROVAL_REQUIRED, FORBIDDEN = Tier
 ALLOW, ALLOW_NOTIFY, QUEUE_APPROVAL, DENY = Verdict

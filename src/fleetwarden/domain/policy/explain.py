@@ -3,8 +3,6 @@
 Pure. It uses only `decide` and the rules' own ordering, so it cannot disagree with the decision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -17,12 +15,10 @@ from fleetwarden.domain.policy.approvers import Approvers, describe_approvers
 from fleetwarden.domain.policy.budgets import BudgetLedger
 from fleetwarden.domain.policy.caller_rules import Binding
 from fleetwarden.domain.policy.command_cases import CommandCase, judge_command
-from fleetwarden.domain.policy.document import caller_rules, general_rule, quorum_rules
-from fleetwarden.domain.policy.engine import DEFAULTS, SHIPPED, Policy, Ruling, Situation
+from fleetwarden.domain.policy.document import SHIPPED, Policy, caller_rules, deciding_rule, general_rule, quorum_rules
+from fleetwarden.domain.policy.engine import DEFAULTS, Ruling, Situation
 from fleetwarden.domain.policy.rules import SHIPPED_NAME, STRICTNESS, Rule, ranked
 from fleetwarden.domain.records import Record
-
-__all__ = ["Considered", "Explained", "explain", "explain_command"]
 
 OVERRIDES, FILE, SHIPPED_RULES = "override", "file", "shipped"
 _LEVELS = {OVERRIDES: "runtime override", FILE: "rule in the policy file", SHIPPED_RULES: "built-in rule"}
@@ -81,7 +77,7 @@ def explain(
 ) -> Explained:
     """Evaluate the request and report each matching rule's role."""
     ruling = policies.decide(policy, overrides, request, ledger, situation, now)
-    winner = policies.deciding_rule(policy, overrides, request)
+    winner = deciding_rule(policy, overrides, request)
     found: list[Considered] = []
     before: tuple[str, Rule] | None = None
     general = general_rule(policy, overrides, request)

@@ -4,8 +4,6 @@ Policy evaluates them like any other action. The requester then claims the autho
 the result (commit 2). These functions are pure and fail closed.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from fleetwarden.domain.actions import (
@@ -23,8 +21,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.policy.validation import OWN_KIND
 from fleetwarden.domain.records import Record
-
-__all__ = ["CADENCE", "ExternalLimits", "ExternalState", "Stage", "executed_externally", "kind_problem", "stage_of"]
 
 CADENCE = "outside"  # cadence of a claim's fence, which records the claimant and record number
 

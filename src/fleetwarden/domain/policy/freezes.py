@@ -3,15 +3,11 @@
 An unknown scope covers everything, so a freeze written by a newer release is never ignored.
 """
 
-from __future__ import annotations
-
 import shlex
 
 from fleetwarden.domain.actions import KNOWN_KINDS
 from fleetwarden.domain.identifiers import show_id
 from fleetwarden.domain.next_steps import Verb, command_of
-
-__all__ = ["SCOPES", "built_in_kind", "covers", "covers_service", "describe_freeze", "lift_command", "same_scope"]
 
 SCOPES = ("all", "group", "kind", "service")
 _BUILT_IN = {name: kind.value for kind in KNOWN_KINDS for name in (kind.value, kind.value.removesuffix("_service"))}

@@ -3,8 +3,6 @@
 Used by `fleetwarden.policy.evaluate`, `policy explain` and `policy test`. Invalid input raises.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -15,8 +13,6 @@ from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.parser import read_override
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.wall_time import from_wall
-
-__all__ = ["REQUEST_KEYS", "STAND_INS", "Rows", "micros_of", "override_of", "request_of", "request_problem"]
 
 ALLOWED = frozenset({Verdict.ALLOW, Verdict.ALLOW_NOTIFY})
 STAND_INS: Mapping[str, dict[str, JsonValue]] = {Kind.SCALE: {"replicas": 1}, Kind.DEPLOY: {"version": "any"}}

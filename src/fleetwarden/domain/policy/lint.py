@@ -4,8 +4,6 @@ Warnings never change a policy or verdict. The parser adds those that need only 
 would throttle the autoscaler, also need the fleet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
@@ -21,15 +19,6 @@ from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.policy.document import Policy, deciding_rule
 from fleetwarden.domain.policy.rules import SELECTORS, Rule, ranked
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "AUTOMATIC",
-    "mistyped_kind",
-    "problem_at",
-    "target_warnings",
-    "throttle_warnings",
-    "warn",
-]
 
 DEFAULT_COOLDOWN_S = 300.0  # default of a scaling block
 SHORTEST_STEP_S = 15.0  # sustained, even with a cooldown of 0: the period of HPA's policies

@@ -3,8 +3,6 @@
 Each is found by selecting the rules for sample requests, so it names a request that `policy explain` can show.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Source, Tier
@@ -14,8 +12,6 @@ from fleetwarden.domain.policy.approvers import combined
 from fleetwarden.domain.policy.document import Policy, deciding_rule
 from fleetwarden.domain.policy.lint import AUTOMATIC, problem_at
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
-
-__all__ = ["overlap_warnings", "override_warnings"]
 
 
 def overlap_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:

@@ -5,8 +5,6 @@ and range, unknown keys are rejected with a suggestion, and invalid values never
 loading time zone data.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator, Mapping
@@ -25,8 +23,6 @@ from fleetwarden.domain.policy.budgets import MAX_USES, MAX_WINDOW_S, BlastRadiu
 from fleetwarden.domain.policy.document import Options, Policy
 from fleetwarden.domain.policy.rules import SELECTORS, Defaults, Rule, VerifiedOn
 from fleetwarden.domain.specs.windows import MaintenanceWindow, read_window
-
-__all__ = ["MAX_RULES", "check", "read_override", "read_policy"]
 
 MAX_RULES = 100_000
 MAX_PATTERN = 256  # characters of a kind or target pattern

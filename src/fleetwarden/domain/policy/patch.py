@@ -1,7 +1,5 @@
 """Adds rules to the text of a policy file without touching its comments or layout, and writes the unified diff."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import re
@@ -10,8 +8,6 @@ from collections.abc import Sequence
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.policy.rules import Rule
-
-__all__ = ["rule_text", "unified_diff", "with_rules"]
 
 _KEYWORDS = frozenset({"kind", "source", "direction", "tier"})  # their values never need quotes
 _FLOW_LIST = re.compile(r"""rules["']?\s*:(?:\s|#.*\n)*\[""")

@@ -3,8 +3,6 @@
 Memory depends on the number of targets and the size of the limits, not on the length of the ledger.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice, takewhile
@@ -27,8 +25,6 @@ from fleetwarden.domain.policy.difference import (
 from fleetwarden.domain.policy.document import Policy, account_of
 from fleetwarden.domain.policy.engine import BUILT_IN, Ruling, Situation, decide
 from fleetwarden.domain.policy.inputs import STAND_INS, micros_of, request_of
-
-__all__ = ["Replay", "change_of"]
 
 _BY_STRICTNESS = (Verdict.ALLOW, Verdict.ALLOW_NOTIFY, Verdict.QUEUE_APPROVAL, Verdict.DENY)
 _POLICY_CODES = frozenset({"ok", "tier", "rate", "blast", "window", "min_healthy"})

@@ -6,8 +6,6 @@ are ranked apart from the general ones, and `document.deciding_rule` chooses bet
 among validated rules; budgets, windows and approvers are evaluated elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
@@ -19,19 +17,6 @@ from fleetwarden.domain.policy import approvers as approver_rules
 from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.budgets import BlastRadius, RateLimit
 from fleetwarden.domain.specs.windows import MaintenanceWindow
-
-__all__ = [
-    "OLD_SECRET",
-    "SELECTORS",
-    "SHIPPED_NAME",
-    "STRICTNESS",
-    "Defaults",
-    "Rule",
-    "RuleIndex",
-    "VerifiedOn",
-    "best",
-    "ranked",
-]
 
 SHIPPED_NAME = "shipped default"
 _ANY = Glob("*")

@@ -3,8 +3,6 @@
 A rule pins every selector of its evidence, and keeps the conditions of the rule that it outranks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -20,8 +18,6 @@ from fleetwarden.domain.policy.document import Policy, caller_approvers, caller_
 from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 from fleetwarden.domain.policy.track_record import WINDOW_S, Outcomes, Selection, TrackRecord
 from fleetwarden.domain.records import Record
-
-__all__ = ["APPROVALS_MIN", "Finding", "suggest"]
 
 APPROVALS_MIN = 10  # approved actions that ended healthy, behind one rule
 FAILED_SHARE_MAX = 0.05  # of the approved actions with a known result

@@ -3,8 +3,6 @@
 Memory depends on the number of services and callers, not on the length of the ledger.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -17,8 +15,6 @@ from fleetwarden.domain.policy.engine import BUILT_IN
 from fleetwarden.domain.policy.rules import OLD_SECRET
 from fleetwarden.domain.policy.validation import is_irreversible
 from fleetwarden.domain.records import Record
-
-__all__ = ["WINDOW_S", "DecisionResult", "Outcomes", "Selection", "Tally", "TrackRecord"]
 
 WINDOW_S = 3600  # of the observed rates, and within which an action counts as reversed
 _WINDOW: Micros = WINDOW_S * SECOND

@@ -5,8 +5,6 @@ approval or actuator. Each built-in kind has a fixed set of typed parameters, an
 External requesters may use custom kinds, with free-form parameters of limited size.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping
@@ -14,19 +12,6 @@ from difflib import get_close_matches
 
 from fleetwarden.domain.actions import FOR_S, KNOWN_KINDS, ActionRequest, Kind, Source
 from fleetwarden.domain.identifiers import JsonValue, canonical_json
-
-__all__ = [
-    "MAX_PARAMS_BYTES",
-    "MAX_REPLICAS",
-    "OVERRIDE_MAX_S",
-    "OWN_KIND",
-    "PLAIN_TARGET",
-    "check",
-    "is_irreversible",
-    "may_ask",
-    "replica_param",
-    "target_problem",
-]
 
 MAX_PARAMS_BYTES = 8192  # of the canonical JSON of all params
 MAX_REPLICAS = 100_000

@@ -5,27 +5,12 @@ declaration is a new request, so a fix is tried immediately. Streaks come only f
 Manual requests are exempt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.policy.budgets import RateUse
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "ESCALATE_AT",
-    "PAUSE_FIRST_S",
-    "PAUSE_MAX_S",
-    "SPAN",
-    "Streak",
-    "backoff_s",
-    "held_reason",
-    "next_try_at",
-    "rationed_until",
-    "streak_of",
-]
 
 ESCALATE_AT = 3  # consecutive failures
 PAUSE_FIRST_S = 10.0

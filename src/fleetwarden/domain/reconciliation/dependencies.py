@@ -5,8 +5,6 @@ or under repair. A stop waits for dependants that are also to be stopped. An uno
 failed observer does not stall other substrates. Cycles and unknown names are rejected at load time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
@@ -25,18 +23,6 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, described, text
-
-__all__ = [
-    "DEPENDENCIES_MAX",
-    "dependants_to_stop",
-    "dependencies_of",
-    "holds_up",
-    "may_be_collateral",
-    "read_depends_on",
-    "refuse_cycles",
-    "refuse_unknown",
-    "repairs",
-]
 
 DEPENDENCIES_MAX = 64
 ATTRIBUTION_MAX: Micros = 300 * SECOND  # a dependency that is probed less often delays a repair no longer

@@ -1,7 +1,5 @@
 """Handover: moving the ownership of a replica count between the plane and an external autoscaler."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec
@@ -10,8 +8,6 @@ from fleetwarden.domain.contract.authority import Catalogue, registrations_for
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.next_steps import Verb, command_of
-
-__all__ = ["check_handover", "with_modes"]
 
 
 def check_handover(service: Service, observed: ObservedService, mode: str) -> None:

@@ -4,8 +4,6 @@ It follows from the request and the observation alone, in which a substrate stat
 It is part of a request's evidence, so that `plan`, `explain`, approvals and the console all show the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -17,8 +15,6 @@ from fleetwarden.domain.releases.gitops import undone_by_sync
 from fleetwarden.domain.releases.restoring import rollback_effect
 from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, ROLLOUTS, SNAPSHOT
-
-__all__ = ["FACT", "summary_of", "target_of", "with_impact", "with_lasting_effect", "with_note"]
 
 FACT = IMPACT
 NAMED_MAX, LISTED_MAX = 5, 20

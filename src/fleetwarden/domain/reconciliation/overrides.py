@@ -6,8 +6,6 @@ during a hold. Repairs go on.
 Crashes, kills, the plane's own actions and missing observations are never drift.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Any
@@ -20,22 +18,6 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import Lifecycle
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "DRIFT",
-    "PLAYBOOK_AUTHOR",
-    "Baseline",
-    "Change",
-    "ForeignChange",
-    "ForeignField",
-    "ForeignState",
-    "Override",
-    "asked_for",
-    "baseline_of",
-    "changes_since",
-    "layered",
-    "left_by",
-]
 
 PLAYBOOK_AUTHOR = "playbook:"  # with a playbook's name, the author of its override
 

@@ -3,15 +3,11 @@
 Restarts do not change the count and are unaffected. Policy, approvals and break-glass cannot override ownership.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.next_steps import Verb, command_of
-
-__all__ = ["not_ours", "writer_conflict"]
 
 _COUNTS = frozenset({Kind.SCALE, Kind.STOP, Kind.START})
 

@@ -6,8 +6,6 @@ alone.  A count that an autoscaler owns is never reset.  While one replica's rep
 the others proceed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec
@@ -46,25 +44,6 @@ from fleetwarden.domain.releases import revisions, versions
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import AHEAD, APPROVAL, REPLACES
 from fleetwarden.domain.releases.revisions import AS_BEFORE, DEFINITION
-
-__all__ = [
-    "OTHERS_MAX",
-    "NoAction",
-    "PlannedAction",
-    "beside",
-    "converge",
-    "facts",
-    "identity",
-    "in_service",
-    "is_released_since",
-    "other_repairs",
-    "same_identity",
-    "start_count",
-    "still_needed",
-    "undecidable",
-    "with_edited_definition",
-    "with_evidence",
-]
 
 LISTED_MAX = 20
 _KEPT = (

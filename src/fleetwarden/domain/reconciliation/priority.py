@@ -1,11 +1,7 @@
 """The priority of a request, wherever requests queue: those that restore a service go before planned changes."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.fleet import Presence, ServiceStatus
-
-__all__ = ["is_urgent"]
 
 
 def is_urgent(request: ActionRequest) -> bool:

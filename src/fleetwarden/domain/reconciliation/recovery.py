@@ -5,8 +5,6 @@ would have caused: the outbox key on an instance, a count or a start time. Negat
 call's horizon, when it can no longer take effect. Inconclusive cases are left to an operator.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import Kind, OutboxRecord
@@ -14,8 +12,6 @@ from fleetwarden.domain.fleet import INJECTED, Capabilities, InstanceStatus, Obs
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.versions import ROLLOUTS
-
-__all__ = ["Judgement", "after_horizon", "judge", "may_still_land"]
 
 
 class Judgement(Record):

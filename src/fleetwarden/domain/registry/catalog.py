@@ -4,8 +4,6 @@ A substrate proposes names from what it sees at the moment, so they change when 
 history follow the name.  The catalog therefore keeps the first one, and proposals only name newcomers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.fleet import Selector
 from fleetwarden.domain.identifiers import SECOND, Micros, digest, name_problem
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.selectors import Selected
-
-__all__ = ["NAME_KEPT", "Catalog", "Listing", "key_of", "selected_by", "updated"]
 
 NAME_KEPT: Micros = 30 * 86_400 * SECOND  # after its workload was last listed
 NAME_MAX = 63

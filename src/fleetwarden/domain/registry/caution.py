@@ -1,15 +1,11 @@
 """Combine a label's `follow` or `watch` with its selector's. The label counts wherever it is the more cautious."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec.structs import replace
 
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.watch import WatchBlock
-
-__all__ = ["cautious_follow", "cautious_watch", "overruled"]
 
 WINDOW_S = 300.0  # the default of a watch
 _REACH = list(Track)  # each track accepts larger changes than the one before it

@@ -1,7 +1,5 @@
 """Assemble the scaling contract of a fleet's services."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.contract.authority import Catalogue, ContractProblem, check
@@ -9,8 +7,6 @@ from fleetwarden.domain.contract.parser import CountBounds, Declared, assemble
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.parsing.nodes import Findings, Node
-
-__all__ = ["contract_of"]
 
 
 def _bounds_of(service: Service) -> CountBounds | None:

@@ -3,13 +3,9 @@
 Only these exact keys are tolerated, so a typing error in one of ours is still an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from fleetwarden.domain.parsing.nodes import Findings, Node
-
-__all__ = ["without_foreign_keys"]
 
 _OF_SERVICE = ("package", "console_script", "image", "container_port", "host_port", "profiles")
 _OF_DEFAULTS = ("transport", "host", "image_registry", *_OF_SERVICE)

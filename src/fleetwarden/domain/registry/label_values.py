@@ -3,8 +3,6 @@
 The text is YAML. Switches, lists, durations and keywords may also be spelled as in an environment variable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -12,8 +10,6 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
 from fleetwarden.domain.parsing.spellings import as_boolean, as_list, as_seconds
-
-__all__ = ["VALUE_MAX", "ParseYaml", "label_value"]
 
 ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
 VALUE_MAX = 4_096

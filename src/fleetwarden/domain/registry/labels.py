@@ -5,8 +5,6 @@ owner or mode, nor make the plane call another host. Only where their selector a
 their own container.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 
@@ -19,20 +17,6 @@ from fleetwarden.domain.parsing.values import close
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.label_values import VALUE_MAX, ParseYaml, label_value
 from fleetwarden.domain.specs.follow import FollowBlock, Track
-
-__all__ = [
-    "HEAL",
-    "OF_SERVICE",
-    "PROTECTED",
-    "UPDATE",
-    "LabelRequests",
-    "invalid_switches",
-    "is_protected",
-    "name_patterns",
-    "settings_among",
-    "settings_from",
-    "with_plain_labels",
-]
 
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 

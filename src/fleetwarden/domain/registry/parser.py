@@ -5,8 +5,6 @@ layer fails the whole reading, so that a broken file never looks like a smaller 
 all rejected.  A service that violates the scaling contract is kept, but its replica count is pinned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.domain.contract.parser import read_declared
@@ -21,9 +19,6 @@ from fleetwarden.domain.registry.foreign_keys import without_foreign_keys
 from fleetwarden.domain.registry.selectors import read_selectors
 from fleetwarden.domain.registry.service import Entry, Group, build_service, invalid_entry, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
-
-__all__ = ["failed_fleet", "read_fleet"]
-
 
 MIN_HEALTHY_MAX = 1_000_000
 CONTRACT = ("pools", "workloads", "failure_domains")

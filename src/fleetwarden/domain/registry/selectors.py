@@ -1,7 +1,5 @@
 """The `discover:` list of fleet.yml: label selectors that add workloads to the registry as they appear."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
@@ -29,8 +27,6 @@ from fleetwarden.domain.registry.service import Entry, Group, build_service, rea
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.domain.specs.follow import Track, is_off, read_follow
 from fleetwarden.domain.specs.watch import read_watch
-
-__all__ = ["LABELS", "NARROWING", "OPT_IN", "REQUESTS", "Selected", "read_selectors", "with_selected"]
 
 LABELS = "labels"  # in the entry of a workload: the settings among its labels, as text
 REQUESTS = "requests"  # in the same: its `LabelRequests`

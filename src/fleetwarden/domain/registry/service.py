@@ -5,8 +5,6 @@ Each value keeps its source line, so findings name the right layer. An invalid e
 defaults or the other layer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode, read_block
@@ -19,7 +17,6 @@ from fleetwarden.domain.fleet import (
     DesiredState,
     InvalidEntry,
     Mode,
-    ScalingBlock,
     ScalingError,
     Service,
     SubstrateSpec,
@@ -32,9 +29,8 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
 from fleetwarden.domain.specs.follow import FollowBlock, is_off, read_follow
 from fleetwarden.domain.specs.rollout import RolloutBlock, check_steps, read_rollout
+from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import read_watch
-
-__all__ = ["OVERRIDABLE", "Entry", "Group", "build_service", "invalid_entry", "read_entry", "version_of"]
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling")
 DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout", "follow")

@@ -1,7 +1,5 @@
 """The interface through which the registry parses and validates substrate blocks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 
@@ -10,8 +8,6 @@ from fleetwarden.domain.identifiers import host_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import text
 from fleetwarden.domain.records import Record
-
-__all__ = ["InvalidService", "ParseContext", "ScalingAdvisor", "SubstrateParser", "UsageAdvisor", "read_host"]
 
 
 class ParseContext(Record):

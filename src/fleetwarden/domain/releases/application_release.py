@@ -4,8 +4,6 @@ Each member keeps its own action, policy decision and watch, and never reads ano
 each what to do now, and `controllers.state.application_turns` is the only writer of the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -16,8 +14,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.applications import Application
 from fleetwarden.domain.releases.history import FailureCause, Release
 from fleetwarden.domain.releases.reports import Report
-
-__all__ = ["ApplicationRelease", "Reported", "key_of", "may_be_kept", "reported"]
 
 
 class ApplicationRelease(Record):

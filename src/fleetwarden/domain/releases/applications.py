@@ -4,8 +4,6 @@ Each member has its own action, rollout and watch, whose requests all carry the 
 proposed alone, under the rules of all, and its approval covers the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from graphlib import TopologicalSorter
 
@@ -15,8 +13,6 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import APPLICATION, ActionRequest, Evidence
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.records import Record
-
-__all__ = ["Application", "Member", "application_of", "in_order", "request_of_member", "with_application"]
 
 
 class Member(Record, omit_defaults=True):

@@ -4,12 +4,8 @@ Reading the output needs no knowledge of the database, which may be undeclared, 
 healthy container.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
-
-__all__ = ["DATABASE_UNAVAILABLE", "shows_database_outage"]
 
 DATABASE_UNAVAILABLE = "database_unavailable"  # in the evidence of a rollback that requires approval for this reason
 _OF_SERVER = re.compile(

@@ -1,7 +1,5 @@
 """The difference between the settings of two revisions, with every value masked that may be a secret. Pure."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -10,8 +8,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.redaction import MASK, harmless_words, redact_output
 from fleetwarden.domain.secret_values import argument_variables, is_secret_name
 from fleetwarden.domain.sentences import clipped
-
-__all__ = ["Difference", "RevisionSettings", "differences", "flattened"]
 
 CHARACTERS_MAX = 300  # of a value
 # By path: a value, or the words of a list such as a command.

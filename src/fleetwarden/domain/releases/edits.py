@@ -1,7 +1,5 @@
 """The small changes to a service's history that every event of a release is made of. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -14,8 +12,6 @@ from fleetwarden.domain.releases.history import (
     Origin,
     Release,
 )
-
-__all__ = ["added", "moved", "next_release", "with_each", "with_failures_closed", "with_release"]
 
 KEPT_MAX = 100  # releases in a history, besides those that run and the last that can be restored
 

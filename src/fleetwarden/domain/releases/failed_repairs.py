@@ -3,8 +3,6 @@
 A restart does not cure a failed revision. So a repair that waits reports what blocks the rollback.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
@@ -16,8 +14,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import revisions
 from fleetwarden.domain.releases.history import Origin, Release, running_revisions
 from fleetwarden.domain.releases.rollback import Target
-
-__all__ = ["NeededRollback", "Repair", "RollbackProgress", "needed_rollback"]
 
 ROLLBACK_FIRST: Micros = 30 * SECOND  # the longest that a rollback which is not yet decided delays a repair
 

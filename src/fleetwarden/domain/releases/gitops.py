@@ -3,10 +3,6 @@
 The plane never suspends that controller's sync, since that would also block the fix in Git.
 """
 
-from __future__ import annotations
-
-__all__ = ["undone_by_sync"]
-
 
 def undone_by_sync(controller: str) -> str:
     """Return the warning for a change of the pod template that this controller will apply again."""

@@ -4,8 +4,6 @@ This is the only account of how far a release is, whether it has failed, and whi
 has the events that change it, and `controllers.state.releases` is its only writer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from enum import StrEnum, auto
 from itertools import takewhile
@@ -18,20 +16,6 @@ from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import versions
-
-__all__ = [
-    "AHEAD",
-    "APPROVAL",
-    "EXTERNAL",
-    "REPLACES",
-    "Failure",
-    "FailureCause",
-    "History",
-    "Origin",
-    "Release",
-    "Rollback",
-    "running_revisions",
-]
 
 EXTERNAL = "external"  # the source of the watch of a release by another tool
 APPROVAL = "approval"  # in a request's evidence: why it requires approval, whatever its tier

@@ -1,14 +1,10 @@
 """Find a member that an application's last release has left on another version than a given member. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from fleetwarden.domain.lifecycles import Course
 from fleetwarden.domain.releases.application_release import Reported
 from fleetwarden.domain.releases.history import History, Release
-
-__all__ = ["member_apart"]
 
 
 def member_apart(application: Reported, name: str, ahead: Iterable[History]) -> str:

@@ -3,8 +3,6 @@
 Records keep whole image references. A name replaces one only where a text is shown or sent, and never in a command.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -12,18 +10,6 @@ from collections.abc import Collection, Iterable, Mapping
 from fleetwarden.domain.image_versions import is_date, is_number, without_build
 from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference, with_image_id
 from fleetwarden.domain.releases.history import History, Origin
-
-__all__ = [
-    "Names",
-    "is_image",
-    "named",
-    "names_among",
-    "names_of",
-    "short",
-    "version_named",
-    "version_number",
-    "with_running",
-]
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32

@@ -3,8 +3,6 @@
 `watches.progression` has the events that watches cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
@@ -29,23 +27,6 @@ from fleetwarden.domain.releases.history import (
     running_revisions,
 )
 from fleetwarden.domain.rollout_state import Rollout
-
-__all__ = [
-    "ATTEMPTS_MAX",
-    "TEXT_MAX",
-    "Running",
-    "action_began",
-    "action_ended",
-    "found_dormant",
-    "observed",
-    "quarantine_cleared",
-    "recalled",
-    "reopened",
-    "rollback_accepted",
-    "rollback_began",
-    "rollback_decided",
-    "rollback_rejected",
-]
 
 TEXT_MAX = 400
 ATTEMPTS_MAX = 3  # of a rollback that has no effect

@@ -3,15 +3,11 @@
 A report is made from the member's own history and actions alone.
 """
 
-from __future__ import annotations
-
 from fleetwarden.domain.lifecycles import DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.releases.versions import SUPERSEDED
 from fleetwarden.domain.rollout_state import Rollout, Stage
-
-__all__ = ["Progress", "Report"]
 
 _D = DataState
 

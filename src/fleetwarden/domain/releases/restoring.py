@@ -1,12 +1,8 @@
 """Whether a rollback to a revision can be made, judged from what its substrate has observed."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ObservedService, RestorePoint, Service
 from fleetwarden.domain.releases.revisions import declared
-
-__all__ = ["ONLY_THE_IMAGE", "cannot_restore", "rollback_effect"]
 
 ONLY_THE_IMAGE = "only the image is restored"
 

@@ -5,8 +5,6 @@ A repair keeps its replica's revision. New replicas get the stable one: the cand
 and never one that has failed. Edits are applied by a deploy, a start and an operator's restart.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -18,28 +16,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.policy.difference import State
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.versions import ROLLOUTS, definition, runnable
-
-__all__ = [
-    "AS_BEFORE",
-    "DEFINITION",
-    "DEPLOYABLE",
-    "DIGEST",
-    "FACT",
-    "Known",
-    "applies_edits",
-    "as_rebuilt",
-    "declared",
-    "earlier",
-    "is_edited_in_place",
-    "known_from",
-    "known_in",
-    "releases_edit",
-    "rollback_params",
-    "starts_replicas",
-    "states",
-    "to_run",
-    "to_watch",
-]
 
 DEFINITION = "definition"  # parameter of a rollback, or of a controller's restart that applies an edit: its digest
 AS_BEFORE = "as_before"  # parameter of a start that leaves edits and a new count to other requests

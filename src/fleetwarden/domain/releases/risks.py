@@ -1,12 +1,8 @@
 """The risks for which a request requires approval, whatever its tier. Pure."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionRequest, Kind
 from fleetwarden.domain.policy.engine import BUILT_IN, UNCONFIRMED
 from fleetwarden.domain.releases.history import APPROVAL
-
-__all__ = ["approval_obstacle", "risk_of"]
 
 
 def risk_of(request: ActionRequest) -> str:

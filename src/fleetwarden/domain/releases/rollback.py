@@ -4,8 +4,6 @@
 decides whether and when to go there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from fleetwarden.domain.actions import Revision
@@ -18,18 +16,6 @@ from fleetwarden.domain.releases import progression, revisions, versions
 from fleetwarden.domain.releases.history import History, Origin, Release, running_revisions
 from fleetwarden.domain.releases.restoring import cannot_restore
 from fleetwarden.domain.releases.standing import rank
-
-__all__ = [
-    "Escalate",
-    "Nothing",
-    "Restorable",
-    "Target",
-    "as_observed",
-    "checked",
-    "obsolete",
-    "revision_named",
-    "stable",
-]
 
 SKIPPED_MAX = 5  # unfit revisions that a message names
 

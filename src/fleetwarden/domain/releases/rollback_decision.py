@@ -4,8 +4,6 @@
 for an approval. Policy is applied afterwards, by the gate.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from enum import Enum, auto
@@ -22,25 +20,6 @@ from fleetwarden.domain.releases.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.releases.gitops import undone_by_sync
 from fleetwarden.domain.releases.history import APPROVAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.releases.rollback import Escalate, Nothing, Restorable, Target
-
-__all__ = [
-    "APPROVAL_RULES",
-    "ApprovalCause",
-    "ApprovalReason",
-    "DataEffect",
-    "Decision",
-    "Facts",
-    "Members",
-    "OpenApproval",
-    "PolicyAnswer",
-    "RollBack",
-    "Wait",
-    "WaitCause",
-    "decide",
-    "find_target",
-    "target_of",
-    "writes_at_stake",
-]
 
 RESTART_S = 60.0  # the least time for a release to serve again after one crash
 _MAY_NOT_FIT = "the earlier revision may not work with its data"

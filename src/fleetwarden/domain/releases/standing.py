@@ -1,14 +1,10 @@
 """Rank the targets of a rollback by the verdicts on their releases. Pure."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.releases.history import History, Origin, Release
-
-__all__ = ["Standing", "has_returned", "last_verdict", "rank", "undoes_own_change"]
 
 
 class Standing(IntEnum):

@@ -11,8 +11,6 @@ waits for nobody.
     None      nothing
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
@@ -28,8 +26,6 @@ from fleetwarden.domain.releases.reports import Progress
 from fleetwarden.domain.releases.versions import INCOMPLETE, MEMBER_FAILED, SUPERSEDED
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
-
-__all__ = ["GoBack", "Join", "Proceed", "Turn", "next_turn"]
 
 JOIN_WITHIN: Micros = 600 * SECOND
 # What a member does in each stage, to complete the text "waiting for MEMBER to ...".

@@ -4,58 +4,11 @@ A definition is a process's command, folder, environment and first port. It can 
 `revisions` for which one a replica gets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum, auto
 
 from fleetwarden.domain.actions import Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
-
-__all__ = [
-    "ABORTED",
-    "BACKS_UP",
-    "BACKUP_FAILED",
-    "BACKUP_LATER",
-    "BEFORE_REPLICAS",
-    "CHECK_FAILED",
-    "DATA",
-    "DATA_STAYS",
-    "FORBIDDEN",
-    "IMAGE_MISSING",
-    "INCOMPLETE",
-    "JOB_FAILED",
-    "JOB_IMAGES",
-    "JOB_UNAVAILABLE",
-    "MEMBER_FAILED",
-    "NAMED_IMAGE",
-    "NOT_UP",
-    "ROLLOUTS",
-    "RUN_JOB_BY_HAND",
-    "SHARED_OUTAGE",
-    "SIDE_EFFECT",
-    "SNAPSHOT",
-    "SNAPSHOT_FAILED",
-    "STILL_DECLARED_BY",
-    "SUPERSEDED",
-    "TAG_UNWRITABLE",
-    "TARGET_CHANGED",
-    "UNCOVERED_DATA",
-    "UNRESTORED",
-    "UNSAVED",
-    "DataChoice",
-    "definition",
-    "deployed",
-    "differing",
-    "failed_by",
-    "listed",
-    "not_up",
-    "older_definition",
-    "runnable",
-    "running",
-    "unclear",
-    "unknown_version",
-]
 
 ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
 # Among the codes in `evidence["failures"]` of a rollout's outcome. The first four count against its revision.

@@ -1,7 +1,5 @@
 """Choose the next step of the backup that runs between the pull of a release and its first replica. Pure."""
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 
 from fleetwarden.domain.failures import Halted
@@ -10,8 +8,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.versions import BACKUP_FAILED, BACKUP_LATER
 from fleetwarden.domain.rollout_state import Halt, Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
-
-__all__ = ["EXECS", "WITHOUT_BACKUP", "Backup", "BackupState", "next_of_backup"]
 
 EXECS = "backups"  # in a rollout's evidence: the substrate's name of each run
 WITHOUT_BACKUP = "it would go without its backup, for which no container is running"  # a risk that a person can accept

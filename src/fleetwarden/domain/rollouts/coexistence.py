@@ -1,15 +1,11 @@
 """What other controllers see of a running rollout, and which of their actions may go ahead meanwhile. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.rollout_state import Rollout
-
-__all__ = ["in_rollout", "may_proceed", "supersedes"]
 
 
 def supersedes(request: ActionRequest) -> bool:

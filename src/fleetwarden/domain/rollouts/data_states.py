@@ -10,8 +10,6 @@ A rollback starts at IN_USE, where a halt starts its replicas again. From its re
 The members of an application share their data, so each stopped member follows the application's state.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
@@ -22,8 +20,6 @@ from fleetwarden.domain.rollout_state import Rollout, Task, Verb
 from fleetwarden.domain.rollouts.decisions import noted, with_data
 from fleetwarden.domain.rollouts.snapshots import Data
 from fleetwarden.domain.rollouts.views import Copy, Situation, View
-
-__all__ = ["after_abort", "after_progress", "as_viewed"]
 
 UNWATCHED: Micros = 30 * SECOND  # a gap between two views of a rollout that is this long shows an outage of the plane
 # The states that a deploy's data advances through, in order.

@@ -1,7 +1,5 @@
 """The result of one turn of a rollout, and the small changes that every part of the rolling logic makes. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
@@ -10,23 +8,6 @@ from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Halt, Replacement, Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
-
-__all__ = [
-    "Decision",
-    "halted",
-    "noted",
-    "notes_from",
-    "replacement_of",
-    "reverting",
-    "step_by",
-    "timed",
-    "wait_by",
-    "with_data",
-    "with_old_copy",
-    "with_replacement",
-    "with_stop_undone",
-    "without_replacement",
-]
 
 NOTES_MAX = 10
 

@@ -4,8 +4,6 @@ A job is created, which can be repeated, and then started only while it has neve
 slow, and never run again: an unknown result fails the release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum, auto
 
@@ -18,8 +16,6 @@ from fleetwarden.domain.releases.versions import JOB_FAILED, JOB_UNAVAILABLE
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Verb
 from fleetwarden.domain.rollout_waits import WaitReason
 from fleetwarden.domain.rollouts.decisions import Decision, halted, step_by, wait_by
-
-__all__ = ["Job", "JobState", "next_of_job", "open_job"]
 
 
 class JobState(StrEnum):

@@ -1,7 +1,5 @@
 """Judge the new copy of the replica that is being replaced: it is ready, still starting, or has failed. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
@@ -24,8 +22,6 @@ from fleetwarden.domain.rollouts.views import (
     pending_replicas,
     start_allowance_s,
 )
-
-__all__ = ["Turn", "judged", "with_crashes_counted"]
 
 RETRIES_MAX = 2  # the release itself may be what causes the outage
 

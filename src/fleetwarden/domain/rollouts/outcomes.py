@@ -1,14 +1,10 @@
 """Turn a finished rollout into the outcome of its action. Pure."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollout_state import Rollout
-
-__all__ = ["outcome_of"]
 
 NAMED_MAX = 6
 

@@ -1,7 +1,5 @@
 """What keeps a rollout from beginning its next replica. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
@@ -12,8 +10,6 @@ from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, timed, wait_by
 from fleetwarden.domain.rollouts.relapses import shared_outage
 from fleetwarden.domain.rollouts.views import Life, Situation, View, is_in, pending_replicas, start_allowance_s
-
-__all__ = ["before_next_replica", "for_recovering_copy", "hold"]
 
 RETRY_AFTER: Micros = 300 * SECOND
 

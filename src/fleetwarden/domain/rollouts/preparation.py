@@ -1,7 +1,5 @@
 """The stages of a rollout before its first replica: accepted risks, the backup, the snapshot and the jobs. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
@@ -12,8 +10,6 @@ from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, next_of_backup
 from fleetwarden.domain.rollouts.decisions import Decision, halted, wait_by
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job
 from fleetwarden.domain.rollouts.views import Situation, View
-
-__all__ = ["continue_job", "decide"]
 
 
 def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:

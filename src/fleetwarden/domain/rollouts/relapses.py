@@ -1,7 +1,5 @@
 """Judge replicas that fail again after their replacement, and tell that from an outage that all replicas share."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind
@@ -12,8 +10,6 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.views import Copy, Life, Situation, View, is_in, pending_replicas
-
-__all__ = ["RECOVERY", "judged", "shared_outage", "suspects"]
 
 RECOVERY: Micros = 60 * SECOND  # the time that new replicas get once an outage that they shared is over
 

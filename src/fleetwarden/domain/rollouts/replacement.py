@@ -8,8 +8,6 @@ A rollout that halts or is held always takes its replica to one of those ends fi
 The step that puts the old copy back is `Verb.RESTORE`. It restores no data: `snapshot_steps` does that.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.failures import Halted, Note
@@ -32,8 +30,6 @@ from fleetwarden.domain.rollouts.decisions import (
 from fleetwarden.domain.rollouts.new_copy import Turn, judged, with_crashes_counted
 from fleetwarden.domain.rollouts.retirement import retire
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in
-
-__all__ = ["next_of_replacement", "old_is_leaving"]
 
 OTHER_TOOL_WAIT: Micros = 10 * SECOND
 PULL_PAUSE_S = 15.0

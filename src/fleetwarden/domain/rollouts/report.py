@@ -3,8 +3,6 @@
 The detail of an outcome lists every step. These reasons have only the cause, and what a person has to know.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 
@@ -15,17 +13,6 @@ from fleetwarden.domain.releases.versions import SNAPSHOT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout
 from fleetwarden.domain.rollouts.backup import EXECS
 from fleetwarden.domain.sentences import clipped
-
-__all__ = [
-    "BYTES_READ",
-    "FILE_NOTES",
-    "LINES_READ",
-    "excerpt",
-    "failure_cause",
-    "failure_report",
-    "success_report",
-    "warnings_of",
-]
 
 LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
 FILE_NOTES = (Note.TAG_WRITTEN, Note.TAG_NOT_WRITTEN, Note.EDIT_FILE_AFTER_WATCH)  # how Compose files follow a release

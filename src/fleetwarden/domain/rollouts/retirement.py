@@ -1,7 +1,5 @@
 """Take one copy of a replica out of service: drain it, ask it to stop, and kill it after its grace period. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.failures import Halted
@@ -17,8 +15,6 @@ from fleetwarden.domain.rollouts.decisions import (
 )
 from fleetwarden.domain.rollouts.new_copy import Turn
 from fleetwarden.domain.rollouts.views import Copy, Life
-
-__all__ = ["retire"]
 
 KILL_WAIT_S = 30.0  # after SIGKILL, only an uninterruptible system call keeps a process
 

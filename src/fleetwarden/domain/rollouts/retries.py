@@ -3,8 +3,6 @@
 A rejection says nothing about the release. The less safe it is to give a step up, the longer it is retried.
 """
 
-from __future__ import annotations
-
 import math
 
 from msgspec.structs import replace
@@ -16,8 +14,6 @@ from fleetwarden.domain.releases.versions import SNAPSHOT_FAILED
 from fleetwarden.domain.rollout_state import Rejection, Rollout, Step, Verb
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision
-
-__all__ = ["paced", "rejection_to_retry"]
 
 PAUSES_S = (1, 2, 4)  # short, since its replicas may be stopped meanwhile
 STALLED_PAUSE_S = 15

@@ -1,7 +1,5 @@
 """Record a rollout's step: what may have happened once it is fenced, and what has happened once it is settled. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -24,8 +22,6 @@ from fleetwarden.domain.rollouts.decisions import (
     without_replacement,
 )
 from fleetwarden.domain.rollouts.retries import rejection_to_retry
-
-__all__ = ["fenced", "settled"]
 
 UNANSWERED_MAX = 3
 

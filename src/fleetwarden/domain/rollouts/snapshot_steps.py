@@ -10,8 +10,6 @@ Every task can be run again. A restore first copies the data that it replaces. O
 whatever else happens, so the plane starts nothing on half of the data. If somebody else does, the restore is repeated.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.failures import Halted, Note
@@ -25,8 +23,6 @@ from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, halted, noted, step_by, wait_by, with_data
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.snapshots import REPEATS, SOURCE, Data, DatabaseState, Run, snapshot_id
-
-__all__ = ["after_halt", "before_jobs", "start_again"]
 
 RETRY_AFTER: Micros = 15 * SECOND
 REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again

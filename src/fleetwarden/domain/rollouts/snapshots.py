@@ -1,7 +1,5 @@
 """Snapshots of a service's data, as a substrate shows them to a rollout. `snapshot_steps` decides on these views."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum, auto
 
@@ -9,21 +7,6 @@ from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Failed, Task
 from fleetwarden.domain.rollouts.jobs import JobState
-
-__all__ = [
-    "DATABASES",
-    "LEFT_OUT",
-    "REPEATS",
-    "SOURCE",
-    "Data",
-    "DatabaseState",
-    "Listing",
-    "Occasion",
-    "Run",
-    "Snapshot",
-    "StoredFile",
-    "snapshot_id",
-]
 
 # In a rollout's evidence:
 DATABASES = "stopped_databases"  # the containers that it has stopped besides its replicas

@@ -1,7 +1,5 @@
 """A rollout that needs a person: what that person is told, and what `rollout accept` changes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -18,8 +16,6 @@ from fleetwarden.domain.rollout_waits import WaitReason, WayOut
 from fleetwarden.domain.rollouts.decisions import noted, with_data
 from fleetwarden.domain.rollouts.snapshots import SOURCE
 from fleetwarden.domain.sentences import prose
-
-__all__ = ["describe_data", "left_removed", "stall_accepted", "stall_of", "stall_report"]
 
 _GO_BACK = ("to go back", Verb.ABORT)
 _STEPS: Mapping[WayOut, tuple[tuple[str, Verb | None], ...]] = {  # each with its label

@@ -11,8 +11,6 @@ The choice depends on what the substrate shows, so a step that was interrupted n
 next one follows. `settling` records the result of each step.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind
@@ -36,8 +34,6 @@ from fleetwarden.domain.rollouts.jobs import open_job
 from fleetwarden.domain.rollouts.replacement import next_of_replacement, old_is_leaving
 from fleetwarden.domain.rollouts.retries import paced
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in, pending_replicas
-
-__all__ = ["STEP_LATENESS_S", "View", "aborted", "begun", "is_rolling", "leaves_gap", "next_step"]
 
 STEP_LATENESS_S = 2.0  # how long after its deadline, or the death of its plane, a step may still take effect
 

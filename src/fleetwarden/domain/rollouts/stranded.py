@@ -1,7 +1,5 @@
 """Describe the services that stay stopped for a snapshot while their rollouts cannot go on. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from fleetwarden.domain.actions import OutboxRecord
@@ -9,8 +7,6 @@ from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.rollout_state import Rollout, Stage
 from fleetwarden.domain.rollouts.snapshots import DATABASES
-
-__all__ = ["stranded_services"]
 
 _UNTOUCHED_BY_RELEASE = (DataState.UNCHANGED, DataState.COPIED, DataState.RESUMED)
 

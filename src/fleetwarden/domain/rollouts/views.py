@@ -1,7 +1,5 @@
 """The inputs of a rollout's next step: the substrate's view of the replicas, and the situation around them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum, auto
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.rollouts.backup import Backup
 from fleetwarden.domain.rollouts.jobs import Job
 from fleetwarden.domain.rollouts.snapshots import Data
 from fleetwarden.domain.specs.rollout import RolloutBlock
-
-__all__ = ["Copy", "Life", "Replica", "Situation", "View", "is_in", "pending_replicas", "start_allowance_s"]
 
 
 class Life(StrEnum):

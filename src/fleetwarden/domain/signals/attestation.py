@@ -4,8 +4,6 @@ Each sample is validated before it is stored, with a distinct code per rejection
 a number. Signatures cover the canonical form of all fields except the attestation.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container
 from enum import StrEnum
@@ -17,16 +15,6 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, canonical_json, na
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, SignalKind
 from fleetwarden.domain.signals.validation import age_problem, value_problem
-
-__all__ = [
-    "EVIDENCE_MAX",
-    "Attestation",
-    "Rejection",
-    "SentSample",
-    "judge",
-    "signed_bytes",
-    "source_label",
-]
 
 EVIDENCE_MAX = 8
 _SOURCE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:/-]{0,127}")

@@ -4,8 +4,6 @@ Queue signals apply only to the one service that the deployment names, whether r
 definition with the same name in the file takes precedence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 
@@ -13,8 +11,6 @@ import msgspec
 
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.parser import LOCAL, SignalsDocument
-
-__all__ = ["CONSUMER_LAG", "LOCAL", "QUEUE_DEPTH", "SUBSTRATE_CPU", "USAGE", "shipped_signals", "with_shipped"]
 
 QUEUE_DEPTH: Final = "queue_depth"
 CONSUMER_LAG: Final = "consumer_lag"

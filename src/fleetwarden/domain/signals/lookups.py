@@ -1,7 +1,5 @@
 """Parser for the keys of a signal that say what to count in a broker, a database or a JSON document."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final
@@ -11,8 +9,6 @@ from fleetwarden.domain.parsing.values import quoted, text
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.query import credential_problem
 from fleetwarden.domain.signals.sources import SourceType
-
-__all__ = ["LOOKUP_KEYS", "QUERY_BYTES_MAX", "read_lookup"]
 
 QUERY_BYTES_MAX: Final = 4096
 NAMES_MAX: Final = 16

@@ -4,29 +4,11 @@ A sample belongs to exactly one (service, signal) pair. A missing, stale, skewed
 fault with a reason, never zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "AGE_MAX_S",
-    "CONFIDENT",
-    "SKEW_MAX_S",
-    "Aggregation",
-    "Definition",
-    "Lookup",
-    "NoSample",
-    "Pair",
-    "Reading",
-    "Sample",
-    "SampleFault",
-    "SignalKind",
-    "SignalScope",
-]
 
 AGE_MAX_S = 120.0  # a deployment may only lower it
 CONFIDENT = 0.5  # minimum confidence for scaling down

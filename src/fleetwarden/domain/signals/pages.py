@@ -5,8 +5,6 @@ times and digests, never values or query text. Query text is kept only in a deci
 page, never a default value.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from functools import lru_cache
@@ -18,8 +16,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.attestation import Rejection, SentSample
 from fleetwarden.domain.signals.model import SignalKind
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalQuery
-
-__all__ = ["PageRejection", "ReplayGuard", "SignalDecisionEvidence", "SignalPage", "SignalSummary", "Summing"]
 
 SCHEMA_VERSION = "1"
 _told = lru_cache(maxsize=256)(rfc3339)  # a fleet's evidence of one tick has few times and fewer texts

@@ -4,8 +4,6 @@ Each signal's query, unit, aggregation and services are defined once, and caller
 rejects the whole file, since partial definitions would leave some services without signals.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 
@@ -17,15 +15,6 @@ from fleetwarden.domain.signals.lookups import LOOKUP_KEYS, QUERY_BYTES_MAX, rea
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, credential_problem, read_caps
 from fleetwarden.domain.signals.sources import SourceSpec, SourceType, read_source
-
-__all__ = [
-    "LOCAL",
-    "PUSHED",
-    "AttestationKey",
-    "SignalsDocument",
-    "read_signals_file",
-    "without_a_file",
-]
 
 LOCAL = "local"  # the plane's own gauges; not usable in a file
 PUSHED = "pushed"  # pseudo-source for pushed samples

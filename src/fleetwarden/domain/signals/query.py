@@ -5,8 +5,6 @@ needs no key.  A query is stored as evidence and so holds no credentials.  A dep
 one is an error.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import math
@@ -23,23 +21,6 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, whole
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.model import SignalKind
-
-__all__ = [
-    "CURSOR_MAX",
-    "GLOBAL_CAPS",
-    "POSITION_MAX",
-    "SNAPSHOT_MAX",
-    "TEXT_BYTES_MAX",
-    "Position",
-    "SignalCaps",
-    "SignalFault",
-    "SignalQuery",
-    "credential_problem",
-    "cursor_of",
-    "position_of",
-    "query_problem",
-    "read_caps",
-]
 
 
 class SignalCaps(Record):

@@ -1,7 +1,5 @@
 """Parser for the `sources:` of `signals.yml`: the servers that signals are read from."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import StrEnum
@@ -11,8 +9,6 @@ from urllib.parse import unquote, urlsplit
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, quoted, text, word
 from fleetwarden.domain.records import Record
-
-__all__ = ["SourceSpec", "SourceType", "read_headers", "read_source", "read_tls", "url_problem"]
 
 
 class SourceType(StrEnum):

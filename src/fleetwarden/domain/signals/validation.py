@@ -5,8 +5,6 @@ reason and is never corrected.  A live plane and a backtest share these rules.  
 and the values, because file and sample name the same unit.
 """
 
-from __future__ import annotations
-
 import math
 from enum import Enum
 from typing import Final
@@ -22,19 +20,6 @@ from fleetwarden.domain.signals.model import (
     Sample,
     SampleFault,
 )
-
-__all__ = [
-    "UTILISATION",
-    "VALUE_MAX",
-    "Use",
-    "age_problem",
-    "check",
-    "declared_problem",
-    "looks_like_a_fraction",
-    "looks_like_percent",
-    "use_of",
-    "value_problem",
-]
 
 
 class Use(Enum):

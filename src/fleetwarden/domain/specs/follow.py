@@ -1,7 +1,5 @@
 """A service's `follow:` block: which new images in its registry are proposed, and when."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import StrEnum, auto
@@ -13,8 +11,6 @@ from fleetwarden.domain.images import TAG
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, word
 from fleetwarden.domain.records import Record
-
-__all__ = ["NO_CEILING", "RANGES", "FollowBlock", "Track", "is_off", "read_follow"]
 
 RANGES = {"interval_s": (1, 30 * 86_400), "min_age_s": (0, 365 * 86_400)}
 PATTERNS_MAX = 32

@@ -1,7 +1,5 @@
 """A service's `rollout:` block: the order and pace in which its replicas are replaced."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping
@@ -10,18 +8,6 @@ from typing import Any
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, texts, whole, word
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "ALLOWANCE_S_MAX",
-    "BEFORE_S_MAX",
-    "START_FIRST",
-    "STOP_FIRST",
-    "Before",
-    "RolloutBlock",
-    "SnapshotBlock",
-    "check_steps",
-    "read_rollout",
-]
 
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 PAUSE_S = 120.0  # after each of `steps`, unless `pause_s` is given

@@ -3,8 +3,6 @@
 Every field accepted in the file has a field here. These records do no validation or evaluation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from enum import StrEnum
@@ -13,21 +11,6 @@ from typing import Final
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
-
-__all__ = [
-    "HPA_BEHAVIOR",
-    "Behavior",
-    "CostCeiling",
-    "Fallback",
-    "PolicyType",
-    "RatePolicy",
-    "Rules",
-    "ScalingBlock",
-    "Schedule",
-    "Select",
-    "SignalTarget",
-    "Step",
-]
 
 
 class SignalTarget(Record):

@@ -3,8 +3,6 @@
 Omitted fields default to the settings. The block configures probing only, not the response to a failure.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from urllib.parse import urlsplit
@@ -12,8 +10,6 @@ from urllib.parse import urlsplit
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole
 from fleetwarden.domain.records import Record
-
-__all__ = ["CHECKS_MAX", "GRACE_MAX_S", "POLL_MAX_S", "WINDOW_MAX_S", "SignalCheck", "WatchBlock", "read_watch"]
 
 WINDOW_MAX_S = 86_400.0
 POLL_MAX_S = 3_600.0

@@ -5,8 +5,6 @@ and a repeated one opens twice.  Days and exceptions refer to the day on which i
 one that ends where it starts, is rejected: neither always nor never is a safe guess.
 """
 
-from __future__ import annotations
-
 import re
 import zoneinfo
 from collections.abc import Iterator
@@ -17,8 +15,6 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, instant, m
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import close, quoted
 from fleetwarden.domain.wall_time import to_wall
-
-__all__ = ["DAYS", "MAX_EXCEPTIONS", "MINUTES_A_DAY", "MaintenanceWindow", "read_window"]
 
 DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 MINUTES_A_DAY = 1440

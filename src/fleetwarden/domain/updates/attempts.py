@@ -1,7 +1,5 @@
 """How far a service has come with an image: its approval, its rollout and its watch. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 
@@ -13,8 +11,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import APPROVAL, FailureCause, History, Release, running_revisions
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.hold_events import UNDONE_BY_TOOL, is_replaced, last_deploy, may_be_stale_tag
-
-__all__ = ["Attempt", "Change", "Stage", "attempt_of", "change_of", "release_of_tag"]
 
 
 class Stage(Enum):

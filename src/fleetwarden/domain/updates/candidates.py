@@ -1,7 +1,5 @@
 """Compare what one service runs with what its repository offers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace
@@ -15,8 +13,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.updates.model import Image, Repository, Update, UpdateState, offer_key
 from fleetwarden.domain.updates.tags import is_version
-
-__all__ = ["Follower", "compared", "follower_of", "same_image"]
 
 POLL_SLACK: Micros = 300 * SECOND  # an older result, as after downtime, proposes nothing
 

@@ -1,7 +1,5 @@
 """A release as people read it: "1.25.4 → 1.25.5", with the link to its notes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum, auto
 from itertools import pairwise
@@ -13,16 +11,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.releases.names import Names, names_of, version_number
 from fleetwarden.domain.updates.model import Update
-
-__all__ = [
-    "Result",
-    "VersionChange",
-    "available_change",
-    "is_downgrade",
-    "recent_deploys",
-    "result_of",
-    "version_change",
-]
 
 
 class Result(StrEnum):

@@ -1,7 +1,5 @@
 """Group the services that are offered a new image into the applications that take it together. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 
@@ -21,8 +19,6 @@ from fleetwarden.domain.updates.changes import is_downgrade
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.sets import lagging, may_be_job, target_of
-
-__all__ = ["ApplicationUpdate", "Permission", "SetWait", "grouped", "own_risks", "wait_of_set"]
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait

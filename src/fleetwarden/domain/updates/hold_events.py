@@ -1,7 +1,5 @@
 """The hold that each event causes: a command, the end of an approval or a deploy, or a change of a history. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, Outcome, Source
@@ -23,18 +21,6 @@ from fleetwarden.domain.releases.versions import (
 )
 from fleetwarden.domain.updates.holds import Hold, HoldCause, new_number
 from fleetwarden.domain.updates.model import Update
-
-__all__ = [
-    "UNDONE_BY_TOOL",
-    "hold_of_approval",
-    "hold_of_outcome",
-    "holds_of_history",
-    "is_replaced",
-    "last_deploy",
-    "may_be_stale_tag",
-    "pause",
-    "skip",
-]
 
 ASK_AGAIN: Micros = 86_400 * SECOND  # after an approval has expired, or a backup has failed
 PULL_AGAIN: Micros = 1_800 * SECOND  # so that retries use up no rate limit of the registry or the policy

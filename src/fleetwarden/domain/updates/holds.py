@@ -4,8 +4,6 @@ Many publishers rebuild a version when its base image changes, which gives it a 
 therefore also covers its rebuilds, unless the service runs that same number, as under a tag such as 1.25.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum, auto
 
@@ -18,8 +16,6 @@ from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.names import version_number
 from fleetwarden.domain.updates.model import Choice, Update, UpdateState
-
-__all__ = ["CHOSEN", "RETRIED", "Hold", "HoldCause", "applying", "held", "new_number", "stopped_by"]
 
 
 class HoldCause(StrEnum):

@@ -3,8 +3,6 @@
 A pass needs no table: it computes each state anew from what it observes, so any state may follow any other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -12,8 +10,6 @@ from msgspec.structs import replace
 from fleetwarden.domain.lifecycles import Lifecycle
 from fleetwarden.domain.updates.holds import Hold, held
 from fleetwarden.domain.updates.model import Update, UpdateState
-
-__all__ = ["UPDATE", "after_hold", "after_lift"]
 
 _U = UpdateState
 UPDATE: Lifecycle[UpdateState] = Lifecycle(

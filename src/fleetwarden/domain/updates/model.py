@@ -1,7 +1,5 @@
 """The records: what a repository offers, and the state of each service that follows one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum, auto
 
@@ -12,20 +10,6 @@ from fleetwarden.domain.image_versions import best_label
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.follow import FollowBlock, Track
-
-__all__ = [
-    "VERSION_LABEL",
-    "Ceiling",
-    "Choice",
-    "Image",
-    "Offer",
-    "Repository",
-    "Update",
-    "UpdateState",
-    "offer_key",
-    "with_known_images",
-    "with_urgency",
-]
 
 VERSION_LABEL = "version_label"  # in the evidence of an update's request: the label of its image
 LABELS_MAX = 20

@@ -1,7 +1,5 @@
 """What keeps one service from taking its new image, apart from policy and from other services. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -19,8 +17,6 @@ from fleetwarden.domain.updates.holds import CHOSEN, Hold, held
 from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.domain.updates.offers import Candidate
 from fleetwarden.domain.updates.pins import pin_in_file
-
-__all__ = ["needs_fix", "obstacle_of", "state_of_attempt"]
 
 REPAIRS_FIRST: Micros = 300 * SECOND
 

@@ -1,7 +1,5 @@
 """What one pass knows about the services that follow a registry, and about the images that they are offered. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -17,8 +15,6 @@ from fleetwarden.domain.releases.history import History
 from fleetwarden.domain.updates.attempts import Attempt, Change
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
-
-__all__ = ["Candidate", "FirstHost", "Offers"]
 
 
 class Candidate(Record):

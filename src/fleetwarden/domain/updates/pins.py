@@ -1,11 +1,7 @@
 """Notice that a person has pinned a service in its own files, such as its Compose file, without applying that. Pure."""
 
-from __future__ import annotations
-
 from fleetwarden.domain.images import Reference, abbreviated, parse_reference
 from fleetwarden.domain.releases.history import History
-
-__all__ = ["pin_in_file"]
 
 
 def pin_in_file(named: str, running: Reference, available: str, history: History, shell_variable: str = "") -> str:

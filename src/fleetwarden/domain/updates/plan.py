@@ -4,8 +4,6 @@ Of the applications that are offered one image, one that policy allows by itself
 requested only if no other can try the image.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -23,8 +21,6 @@ from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.domain.updates.obstacles import needs_fix, obstacle_of, state_of_attempt
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.trials import Trials
-
-__all__ = ["TIMED", "Begin", "Waiting", "contenders", "plan"]
 
 CONCURRENT_MAX = 4  # updates that roll out at once, since many starts on one host would fail each other's checks
 TIMED = (Cause.WINDOW, Cause.LIMIT, Cause.RATE, Cause.BACKOFF)  # waited out, since an update is not urgent

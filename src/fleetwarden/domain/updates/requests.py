@@ -1,7 +1,5 @@
 """Complete the request that deploys one member's update with what the other services mean for it. Pure."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import BY_APPROVER, ActionRequest
@@ -12,8 +10,6 @@ from fleetwarden.domain.sentences import prose
 from fleetwarden.domain.updates.grouping import ApplicationUpdate, own_risks
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.sets import left_behind
-
-__all__ = ["completed", "requiring_approval"]
 
 
 def completed(

@@ -1,7 +1,5 @@
 """Whether all services of a `follow.set` have the same new version."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import zip_longest
@@ -14,8 +12,6 @@ from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.model import Repository, Update
-
-__all__ = ["Target", "lagging", "left_behind", "may_be_job", "target_of", "updates_with"]
 
 _NUMBERS = re.compile(r"\d+(\.\d+)+|^v?\d+$")
 

@@ -4,16 +4,12 @@ A tag is compared only with tags of its own shape: the same prefix, number of pa
 such as `-alpine`, and leaves out pre-releases, whose suffix differs.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from fleetwarden.domain.specs.follow import Track
-
-__all__ = ["highest_releases", "is_above", "is_below", "is_exact", "is_version", "left_out", "newest_tag", "next_tag"]
 
 _PREFIX = re.compile(r"\D*")
 _VERSION = re.compile(r"(?P<numbers>\d+(?:\.\d+)*)(?P<suffix>(?:[-_.]?[A-Za-z]|[-_]).*)?")

@@ -1,7 +1,5 @@
 """Let one application try a new image, and the others that are offered it wait until its watch has passed. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.domain.lifecycles import Phase
@@ -11,8 +9,6 @@ from fleetwarden.domain.updates.grouping import ApplicationUpdate
 from fleetwarden.domain.updates.holds import CHOSEN, Hold, HoldCause
 from fleetwarden.domain.updates.obstacles import needs_fix
 from fleetwarden.domain.updates.offers import Candidate, Offers
-
-__all__ = ["Trials"]
 
 
 class _Trial(Record):

@@ -4,8 +4,6 @@ A signal that is averaged over time still includes the errors of the previous ve
 only once the signal has been within bounds, or is clearly worse than before the release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
@@ -16,8 +14,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import CheckState
 from fleetwarden.domain.signals.model import Reading, Sample
 from fleetwarden.domain.specs.watch import SignalCheck
-
-__all__ = ["Poll", "polled", "violation"]
 
 WORSE_FACTOR = 1.5  # allows for noise, and for errors between the last sample and the deploy
 _NEW = CheckState()

@@ -1,7 +1,5 @@
 """What the beginning and the verdict of a watch change in its service's history of releases. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec.structs import replace
@@ -21,8 +19,6 @@ from fleetwarden.domain.releases.history import (
 )
 from fleetwarden.domain.releases.progression import TEXT_MAX
 from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
-
-__all__ = ["rollback_lost", "watch_began", "watch_ended"]
 
 RESUMED_MAX = 3  # further watches of a release whose watch gave no verdict
 

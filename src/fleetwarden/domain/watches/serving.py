@@ -3,16 +3,12 @@
 This decides only the verdict of a watch. A replica that does not answer stays up, so nothing repairs it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.domain.fleet import Listening, ObservedInstance, ObservedService
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.sentences import listed
-
-__all__ = ["awaits_port", "is_unanswered", "open_port", "regression", "regression_of", "replicas_of", "server_error"]
 
 SERVER_ERROR = 500
 NO_ANSWER = 599  # the status of a port that spoke HTTP, and now lets a request time out

@@ -3,8 +3,6 @@
 Either counts only if it worked before, and keeps failing while the release itself is healthy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -16,17 +14,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import History, Origin
-
-__all__ = [
-    "DEPENDANT_TOLERATED",
-    "Response",
-    "Streak",
-    "after_observation",
-    "after_response",
-    "dependant_failure",
-    "is_changed",
-    "request_failure",
-]
 
 REQUESTS_TOLERATED = 2  # consecutive failures
 DEPENDANT_TOLERATED: Micros = 3 * RECONNECT  # to reconnect, or else to be restarted and become ready

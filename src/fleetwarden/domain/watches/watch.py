@@ -5,8 +5,6 @@ healthy, never down, and still serves.  Without usable evidence it ends as unobs
 that failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 
@@ -31,36 +29,6 @@ from fleetwarden.domain.specs.watch import SignalCheck
 from fleetwarden.domain.watches import serving
 from fleetwarden.domain.watches.checks import Poll, polled, violation
 from fleetwarden.domain.watches.surroundings import Streak
-
-__all__ = [
-    "CRASHES_MAX",
-    "DETAIL_MAX",
-    "PROBES_MAX",
-    "RECOVERY",
-    "WATCH",
-    "DeployWatch",
-    "Findings",
-    "OnFail",
-    "Probe",
-    "Quarantine",
-    "Sight",
-    "WatchStatus",
-    "WatchVerdict",
-    "alert_verdict",
-    "checked",
-    "down_verdict",
-    "has_ready_replica",
-    "has_uncounted_crashes",
-    "overruled",
-    "port_verdict",
-    "probe_observation",
-    "proves",
-    "verdict",
-    "with_crashes",
-    "with_evidence",
-    "with_probe",
-    "with_pull_error",
-]
 
 RECOVERY = "recovery"  # the kind of a watch of a failed release that serves again
 PROBES_MAX = 40  # probes that are kept: the first `FIRST_KEPT`, and the newest

@@ -1,7 +1,5 @@
 """Audits a campaign by comparing the substrate's own log and state with the ledger and the expected outcomes."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -11,8 +9,6 @@ import msgspec
 
 from fleetwarden.lab.campaign.fleet import EXPECTED, SimulatedFleet
 from fleetwarden.ledger_verifier import Verifier
-
-__all__ = ["Audit", "audit"]
 
 EXAMPLES_MAX = 5
 

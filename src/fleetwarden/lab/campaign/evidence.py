@@ -1,7 +1,5 @@
 """The evidence file of a campaign: its results and their circumstances, signed with Ed25519."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -19,8 +17,6 @@ from fleetwarden.app.storage.data_dir import system_clock
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.domain.identifiers import canonical_json, rfc3339
 from fleetwarden.lab.campaign.runner import Campaign
-
-__all__ = ["Evidence", "describe", "private_key", "public_key", "sign", "verify"]
 
 FORMAT = 1
 CERTIFIED_SERVICES = 1_000_000

@@ -1,7 +1,5 @@
 """The campaign's simulated fleet: generated services, their incidents, and the expected outcomes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple
@@ -15,8 +13,6 @@ from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.testing import FakeClock, FakeConfiguration, FakeSignals, FakeSubstrate, a_policy
-
-__all__ = ["EXPECTED", "Incident", "SimulatedFleet"]
 
 SIGNAL, TARGET, REPLICAS = "queue", 10, 2
 OLD, GOOD, BAD = "1", "2", "3"

@@ -1,7 +1,5 @@
 """Runs a campaign: steps a real plane, on SQLite and a simulated clock, through quiet ticks and incidents."""
 
-from __future__ import annotations
-
 import resource
 import time
 from collections.abc import Callable, Iterator
@@ -18,8 +16,6 @@ from fleetwarden.domain.errors import Retryable
 from fleetwarden.lab.campaign.audit import Audit, audit
 from fleetwarden.lab.campaign.fleet import Incident, SimulatedFleet
 from fleetwarden.testing import FakeIds
-
-__all__ = ["TICKS", "Campaign", "Tick", "run"]
 
 AFFECTED_MAX = 200  # services per kind of incident
 INCIDENTS_AT = 3  # after the first tick and a quiet one

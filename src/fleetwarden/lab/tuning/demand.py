@@ -5,8 +5,6 @@ replica costs from the tick that requests it and serves once it has started. Loa
 queued.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Final
@@ -17,8 +15,6 @@ from numpy.typing import NDArray
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.lab.recordings import TICKS_MAX, Ticks
-
-__all__ = ["DAY", "Demand", "Floats", "Period", "Score", "demand_of", "rolling"]
 
 DAY: Final[Micros] = 86_400 * SECOND
 SLICES_MAX: Final = 4  # per tick, for a recording that is finer than the ticks

@@ -1,7 +1,5 @@
 """The result of `tune` as text, JSON and a self-contained HTML page."""
 
-from __future__ import annotations
-
 import html
 import math
 from collections.abc import Iterator, Sequence
@@ -12,8 +10,6 @@ from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
 from fleetwarden.lab.report import document, span_words
 from fleetwarden.lab.tuning.demand import Period, Score
 from fleetwarden.lab.tuning.tuner import HPA, TUNED, Trial, Tuning
-
-__all__ = ["block_text", "page", "plain", "table", "verdict"]
 
 WIDTH, HEIGHT, LEFT, RIGHT, TOP, FOOT = 960, 420, 64, 24, 16, 48
 _COLOURS = {TUNED: "count", HPA: "down"}

@@ -3,8 +3,6 @@
 A *shape* is everything but the target. Each shape gets the highest target that meets the aim, by bisection.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -15,8 +13,6 @@ import numpy as np
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.lab.tuning.demand import DAY, Demand, Floats, Period, rolling
 from fleetwarden.lab.tuning.settings import Settings, hours_of
-
-__all__ = ["CHANGES_PER_DAY_MAX", "UTILIZATION_MIN", "Search"]
 
 WINDOWS_S: Final = (60, 120, 300, 600, 900, 1800, 2700, 3600)
 TOLERANCES: Final = (0.1, 0.2, 0.4)

@@ -3,8 +3,6 @@
 The model only guides the search. Every reported figure comes from the autoscaler's own code, and a test compares them.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from dataclasses import dataclass
@@ -16,8 +14,6 @@ from numpy.typing import NDArray
 
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.lab.tuning.demand import Demand, Floats, rolling
-
-__all__ = ["Settings", "hours_of"]
 
 _QUARTER_HOUR = 900 * SECOND  # every zone's offset is a multiple of it
 

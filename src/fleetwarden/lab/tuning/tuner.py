@@ -3,8 +3,6 @@
 The search runs on a model. The blocks that it returns are parsed and replayed by the autoscaler's own code.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -25,8 +23,6 @@ from fleetwarden.lab.recordings import Ticks
 from fleetwarden.lab.tuning.demand import DAY, Demand, Floats, Period, Score, demand_of
 from fleetwarden.lab.tuning.search import UTILIZATION_MIN, Search
 from fleetwarden.lab.tuning.settings import Settings
-
-__all__ = ["CURRENT", "HPA", "TUNED", "Goal", "Trial", "Tuning", "tune"]
 
 TUNED, CURRENT, HPA = "tuned", "current", "HPA defaults"
 FITTED_SHARE: Final = 0.75

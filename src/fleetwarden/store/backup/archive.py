@@ -5,8 +5,6 @@ checksums. It is written under a temporary name and published atomically. It use
 running plane. It contains token digests (not secrets), so only its owner can read it.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable
@@ -23,8 +21,6 @@ from fleetwarden.store import migrate
 from fleetwarden.store.backup import rows as backup_rows
 from fleetwarden.store.backup.rows import BACKUP_TABLE, TableSum
 from fleetwarden.store.sqlite.session import connect_reader, translated
-
-__all__ = ["Manifest", "back_up_postgresql", "back_up_sqlite", "read_manifest", "sums_of"]
 
 _RESTORABLE = "only what 'fleetwarden db backup' wrote can be restored"
 

@@ -4,8 +4,6 @@ Export reads one REPEATABLE READ snapshot while planes keep running. Import lock
 content, sets the sequences and verifies every row, all in one transaction. It refuses a store with an active plane.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
@@ -23,8 +21,6 @@ from fleetwarden.store.postgresql.session import begin, connect, place, translat
 from fleetwarden.store.repositories.runtime.epochs import ARRIVING
 from fleetwarden.store.sql.statements import SQLITE, Row
 from fleetwarden.store.timekeeper import STEPS, offset_in
-
-__all__ = ["arrived", "exporter", "highest_numbers", "is_arriving", "load", "revision_of", "sums"]
 
 _UNHURRIED = b"SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0"
 _SNAPSHOT = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"

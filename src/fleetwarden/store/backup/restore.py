@@ -5,8 +5,6 @@ the old file, which is kept. A move marks the source as unusable, and the target
 Rerunning an interrupted command completes it.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3
@@ -26,16 +24,6 @@ from fleetwarden.store.repositories.runtime.epochs import MOVED
 from fleetwarden.store.sqlite.engine import SqliteStore
 from fleetwarden.store.sqlite.lock import Ownership, lock_path
 from fleetwarden.store.sqlite.session import translated
-
-__all__ = [
-    "highest_numbers",
-    "holds_rows",
-    "move_to_postgresql",
-    "moved_away",
-    "restore_postgresql",
-    "restore_sqlite",
-    "schema_of",
-]
 
 _COMPANIONS = ("-wal", "-shm", "-journal")
 

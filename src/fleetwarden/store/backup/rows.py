@@ -4,8 +4,6 @@ Tables and columns are introspected from the SQLite file, so older schemas work 
 ids) are reset to 0.
 """
 
-from __future__ import annotations
-
 import hashlib
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -19,18 +17,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.store.schema import VERSION_TABLE
 from fleetwarden.store.sql.statements import Row
 from fleetwarden.store.sqlite.session import translated
-
-__all__ = [
-    "BACKUP_TABLE",
-    "Columns",
-    "TableSum",
-    "check_integrity",
-    "differences",
-    "digest_of",
-    "rows_of",
-    "settled_row",
-    "tables_of",
-]
 
 BACKUP_TABLE = "fleetwarden_backup"
 LOCAL = "xact"  # column or fact field that holds a server-local transaction id

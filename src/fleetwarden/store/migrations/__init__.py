@@ -1,3 +1,1 @@
 """Alembic migrations. Run by `store.migrate`, never by hand."""
-
-__all__: list[str] = []

@@ -4,8 +4,6 @@ Deadlocks and serialisation failures are retried a few times. A connection lost 
 changed nothing. A connection lost during COMMIT raises OutcomeUnknown; callers must read back the result, not retry.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -32,8 +30,6 @@ from fleetwarden.store.sql.commit_hooks import SlowTransactions, release_all
 from fleetwarden.store.sql.pool import Pool
 from fleetwarden.store.sql.statements import Row
 from fleetwarden.store.transaction import Nesting, Transaction
-
-__all__ = ["PostgresqlStore"]
 
 CONNECTIONS_MAX = 16
 CONNECTION_WAIT_S = 10.0

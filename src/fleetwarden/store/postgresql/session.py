@@ -5,8 +5,6 @@ lock, idle-transaction and network timeouts bound every wait. Behind a connectio
 run in different server sessions, so none keeps settings or prepared statements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -18,18 +16,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store.postgresql.timekeeper import ServerTime
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement
-
-__all__ = [
-    "Address",
-    "LockTimeout",
-    "PostgresqlSession",
-    "RunAgain",
-    "begin",
-    "connect",
-    "is_pooled",
-    "place",
-    "translated",
-]
 
 type Address = str | Callable[[], str]  # a URL, or a function called for each connection
 

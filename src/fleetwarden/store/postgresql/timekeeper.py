@@ -3,8 +3,6 @@
 All planes share one record of its steps. The first plane that notices a step records it, and the others adopt it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import psycopg
@@ -14,8 +12,6 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.repositories.runtime.metadata import PUT_FACT
 from fleetwarden.store.sql.statements import Row
 from fleetwarden.store.timekeeper import FACTS, STEPS, Reading, Timekeeper
-
-__all__ = ["ServerTime"]
 
 _CLOCK_LOCK = 0x666C_6563  # the class of the advisory lock; the second number is the schema's
 _LOCK = b"SELECT pg_advisory_xact_lock(%s, hashtext(current_schema()))"

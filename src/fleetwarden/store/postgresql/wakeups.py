@@ -4,8 +4,6 @@ The next poll covers a lost wake-up. A background thread sends and deduplicates 
 raise into a controller. After reconnecting, the channel tells its listener that some may have been missed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from threading import Event, Lock, Thread
@@ -17,8 +15,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.postgresql.session import Address, connect, is_pooled
 from fleetwarden.store.sql.statements import Row
-
-__all__ = ["PostgresqlWakeupChannel"]
 
 log = structlog.get_logger(__name__)
 CHANNEL = b"fleetwarden_wakes"

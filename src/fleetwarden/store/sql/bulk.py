@@ -4,8 +4,6 @@ Each row is a JSON list of integers, text and nulls in column order, which the d
 fifty rows is much cheaper than fifty statements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
@@ -15,8 +13,6 @@ from sqlalchemy.dialects.postgresql import Insert, insert
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.compiler import SQLCompiler
 from sqlalchemy.sql.functions import FunctionElement
-
-__all__ = ["PLACE", "given_rows", "insert_rows", "packed"]
 
 PLACE = "place"  # column that holds a row's index in the list
 _ENCODE = msgspec.json.Encoder().encode

@@ -4,8 +4,6 @@ An oversized value is never truncated: it aborts the transaction with an error n
 type-checked on read and an invalid one raises, because an unreadable rule must not look like an absent rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import wraps
 from typing import Any
@@ -16,19 +14,6 @@ from fleetwarden.domain.errors import Refused, StoreUnavailable
 from fleetwarden.domain.identifiers import canonical_json
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.store.sql.statements import Row
-
-__all__ = [
-    "JSON_BYTES_MAX",
-    "PROSE_BYTES_MAX",
-    "TEXT_BYTES_MAX",
-    "document",
-    "plain_json",
-    "prose",
-    "reading",
-    "reason_in",
-    "reason_or_null",
-    "text",
-]
 
 TEXT_BYTES_MAX = 4 * 1024  # names, rules, reasons
 PROSE_BYTES_MAX = 64 * 1024  # fields that may quote program output: details, errors, notes, notices

@@ -1,12 +1,8 @@
 """After-commit callbacks and slow transaction logging, shared by both engines."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from threading import Lock
-
-__all__ = ["SLOW_S", "SlowTransactions", "release_all"]
 
 SLOW_S = 0.05
 _LOG = logging.getLogger("fleetwarden.store")

@@ -5,15 +5,11 @@ later. Each row therefore stores its transaction id. Readers order by (transacti
 transaction. SQLite has one writer, so the orders agree and every row stores 0.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.functions import FunctionElement
 
 from fleetwarden.store.sql.statements import param
-
-__all__ = ["REBASE", "ThisTransaction", "finished", "further"]
 
 
 class ThisTransaction(FunctionElement[int]):

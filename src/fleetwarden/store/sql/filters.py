@@ -3,8 +3,6 @@
 A pass reads the whole fleet, but a single action must not have to. An empty selection returns nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -12,8 +10,6 @@ import sqlalchemy as sa
 
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, each_of, param
-
-__all__ = ["Narrowable"]
 
 
 class Narrowable:

@@ -4,14 +4,10 @@ LIFO keeps few connections in use on an idle plane. When the pool is exhausted, 
 overload is visible.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 
 from fleetwarden.domain.errors import StoreUnavailable
-
-__all__ = ["Pool"]
 
 
 class Pool[C]:

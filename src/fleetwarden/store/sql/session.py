@@ -5,8 +5,6 @@ commit, even if the error was swallowed: the database may have ended the transac
 autocommit.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -14,8 +12,6 @@ from typing import Any
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store.sql.statements import Insertion, Row, Statement
-
-__all__ = ["Session"]
 
 
 class Session(ABC):

@@ -6,8 +6,6 @@ Constants that an index's condition names are written out as literals; everythin
 SQLite gets them by position, since its driver releases the GIL for each named one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
@@ -23,20 +21,6 @@ from sqlalchemy.sql.functions import FunctionElement
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.stores import Page
-
-__all__ = [
-    "POSTGRESQL",
-    "SQLITE",
-    "Insertion",
-    "Listing",
-    "Row",
-    "Sql",
-    "Statement",
-    "each_of",
-    "one_of",
-    "param",
-    "write",
-]
 
 type Row = tuple[Any, ...]
 SQLITE: sa.Dialect = SQLiteDialect_pysqlite(paramstyle="qmark")

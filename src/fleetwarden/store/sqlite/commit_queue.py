@@ -5,8 +5,6 @@ to `GROUP_MAX` queued jobs with one commit and one fsync. There is no batching d
 the previous one, whose callers get one scheduling turn to resubmit. A job returns only after its group has finished.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -14,8 +12,6 @@ from typing import Any
 
 from fleetwarden.domain.errors import StoreUnavailable
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["GROUP_MAX", "CommitQueue", "Job"]
 
 GROUP_MAX = 64
 _TURN_S = 1e-6

@@ -8,8 +8,6 @@ unknown, so the store refuses all calls until the plane restarts.
 Readers use short transactions on separate connections and never wait for the writer.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable, Sequence
@@ -37,8 +35,6 @@ from fleetwarden.store.sqlite.session import (
 )
 from fleetwarden.store.sqlite.timekeeper import LocalTime
 from fleetwarden.store.transaction import Nesting, Transaction
-
-__all__ = ["SqliteStore", "outdated_sqlite"]
 
 READERS_MAX = 16
 READER_WAIT_S = 10.0

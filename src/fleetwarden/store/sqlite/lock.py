@@ -6,8 +6,6 @@ blocking a plane that is starting.  Mounts that Linux reports as network file sy
 locking is unreliable there.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct
@@ -17,8 +15,6 @@ import msgspec
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
-
-__all__ = ["LockHolder", "Ownership", "lock_holder", "lock_path", "network_file_system", "refuse_network_file_system"]
 
 _OVER_A_NETWORK = frozenset(
     {"afs", "beegfs", "ceph", "cifs", "coda", "glusterfs", "gpfs", "lustre", "ncpfs", "nfs", "nfs4", "orangefs"}

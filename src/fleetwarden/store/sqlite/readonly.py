@@ -3,8 +3,6 @@
 Taking the lock even briefly could make a starting plane fail, so this only uses short read transactions.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import closing
@@ -15,8 +13,6 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.sqlite.session import SqliteSession, connect_reader, translated
 from fleetwarden.store.sqlite.timekeeper import LocalTime
 from fleetwarden.store.transaction import Transaction
-
-__all__ = ["ReadOnlyStore"]
 
 
 class ReadOnlyStore:

@@ -4,8 +4,6 @@ Every statement goes through a session, which detects when SQLite has aborted th
 of memory). Further statements would autocommit, so the session refuses them.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3
@@ -19,8 +17,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Row, Statement
 from fleetwarden.store.sqlite.timekeeper import LocalTime
-
-__all__ = ["SqliteSession", "connect", "connect_reader", "empty_log", "is_io_error", "translated"]
 
 _BUSY_TIMEOUT_S = 5.0  # only an external program, such as the sqlite3 shell, can block us
 _STATEMENTS_CACHED = 512

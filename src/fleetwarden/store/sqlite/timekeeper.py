@@ -1,15 +1,11 @@
 """Store time on SQLite, which is based on the local clock."""
 
-from __future__ import annotations
-
 import sqlite3
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.repositories.runtime.metadata import NEWEST_TIME
 from fleetwarden.store.timekeeper import FACTS, Reading, Timekeeper
-
-__all__ = ["LocalTime"]
 
 # The stored fact is normally enough. The last ledger rows are a fallback in case a copy lost it.
 _NEWEST = """

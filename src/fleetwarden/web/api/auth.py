@@ -4,8 +4,6 @@ A stored token or a CI job's OIDC token is required, even on loopback. Query str
 up in logs and histories. The console's session cookie is not accepted, which prevents CSRF against the API.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from contextlib import suppress
 from typing import Annotated
@@ -16,8 +14,6 @@ from fastapi.security.utils import get_authorization_scheme_param
 
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.web.api.context import ServedPlane, plane_of
-
-__all__ = ["AnyCaller", "Plane", "basic_as_bearer", "caller_by", "caller_of"]
 
 SECRET_LENGTH_MAX = 16_384  # a CI job's OIDC token can have several kilobytes
 _bearer = HTTPBearer(auto_error=False, scheme_name="token", description="A token: `Authorization: Bearer fw_…`")

@@ -4,8 +4,6 @@ Python's JSON parser also accepts NaN, duplicate keys, lone surrogates and unbou
 processing. Error messages name the field and never echo its value.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
@@ -22,8 +20,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.web.api.context import serving
 from fleetwarden.web.api.errors import BodyTimeout, BodyTooLarge, Malformed
 from fleetwarden.web.api.fields import problem_of_text
-
-__all__ = ["ClosedBody", "body_of", "documented", "form_of", "json_body", "parsed_json", "validated"]
 
 DEPTH_MAX = 32
 WHOLE_MAX = 2**63 - 1

@@ -4,8 +4,6 @@ It is a Protocol so that importing the routes does not import all of `app.bootst
 routes read only through operations that check roles.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
@@ -51,7 +49,6 @@ from fleetwarden.ports.system import Clock
 if TYPE_CHECKING:
     from fleetwarden.app.diagnostics.metrics import Metrics
 
-__all__ = ["BODY_LIMIT_BYTES", "PREFIX", "ServedPlane", "Serving", "plane_of", "root_of", "serving"]
 
 PREFIX = "/api/fleet"
 BODY_LIMIT_BYTES = 256 * 1024

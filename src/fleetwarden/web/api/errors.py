@@ -4,8 +4,6 @@ An error missing from the status table is logged with its traceback and returns 
 echo the request, so they cannot leak a token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 
@@ -17,17 +15,6 @@ from starlette.responses import Response
 from fleetwarden.app.auth.identity import Forbidden, Unauthenticated
 from fleetwarden.domain import errors
 from fleetwarden.domain.errors import FleetError, Misconfigured, Problem
-
-__all__ = [
-    "MEDIA_TYPE",
-    "BodyTimeout",
-    "BodyTooLarge",
-    "Malformed",
-    "answer_to_error",
-    "answer_to_unexpected",
-    "problem",
-    "status_of",
-]
 
 log = structlog.get_logger(__name__)
 MEDIA_TYPE = "application/problem+json"

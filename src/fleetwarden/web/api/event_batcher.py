@@ -5,8 +5,6 @@ handoff, with one lookup per sender made after they have all arrived. A commit's
 There is no batching delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
@@ -25,8 +23,6 @@ from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.ports.events import Receipt
 from fleetwarden.web.api.auth import caller_by
 from fleetwarden.web.api.context import ServedPlane
-
-__all__ = ["TOGETHER_BYTES", "EventBatcher"]
 
 THREADS: Final = 4  # for validating large bodies, one each
 SENDING_MAX: Final = 128  # concurrent requests per sender

@@ -4,27 +4,10 @@ Line breaks and tabs are allowed; lone surrogates are not.  The patterns of ids 
 their parsers accept more and give better errors.  `KeptName`, for a service that may be gone, is enforced.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from fastapi import Path
 from pydantic import Field
-
-__all__ = [
-    "NAME_PATTERN",
-    "REASON_MAX",
-    "TEXT_PATTERN",
-    "ActionId",
-    "JobId",
-    "KeptName",
-    "Name",
-    "Reason",
-    "RequiredReason",
-    "id_pattern",
-    "problem_of_text",
-    "short_id",
-]
 
 NAME_PATTERN = "^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$"
 

@@ -1,13 +1,9 @@
 """The responses of the liveness and readiness probes, which report only status and stalled components."""
 
-from __future__ import annotations
-
 from starlette.responses import Response
 
 from fleetwarden.web.api.context import ServedPlane
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["liveness", "readiness"]
 
 
 def liveness() -> Response:

@@ -4,8 +4,6 @@ An unknown or repeated parameter, an unknown state, a time without a zone and a 
 list of signals has opaque cursors and larger pages.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
@@ -22,24 +20,6 @@ from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.stores import Page
 from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import NAME_PATTERN, TEXT_PATTERN, problem_of_text
-
-__all__ = [
-    "hint_from",
-    "hint_parameter",
-    "history_from",
-    "history_parameters",
-    "known_query",
-    "log_filter_from",
-    "log_parameters",
-    "no_query",
-    "page_from",
-    "query_parameters",
-    "reason_from",
-    "reason_parameter",
-    "signal_page_from",
-    "signal_page_parameters",
-    "since_from",
-]
 
 CURSOR_DIGITS_MAX = 18
 TEXT_MAX = 200

@@ -3,15 +3,11 @@
 They are not validated against their types at run time, so no field is dropped or converted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 from starlette.responses import Response
-
-__all__ = ["answer"]
 
 
 def _plain(value: Any) -> Any:

@@ -1,7 +1,5 @@
 """Problem responses for requests that reach no route: an unknown path or method, or an invalid parameter."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from fastapi import Request
@@ -13,8 +11,6 @@ from starlette.routing import Match
 
 from fleetwarden.domain.errors import Problem
 from fleetwarden.web.api.errors import Malformed, problem
-
-__all__ = ["answer_to_http_exception", "answer_to_invalid_parameter"]
 
 
 def answer_to_http_exception(request: Request, error: Exception) -> Response:

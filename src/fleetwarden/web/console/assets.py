@@ -1,7 +1,5 @@
 """The console's scripts, styles and icons. An address names its file's content, so a browser may keep the file."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from functools import cache
@@ -11,8 +9,6 @@ from fastapi import APIRouter, Response
 from markupsafe import Markup
 
 from fleetwarden.domain.errors import NotFound
-
-__all__ = ["address", "icons", "router"]
 
 _STATIC = files("fleetwarden.web") / "static"
 _BUNDLES = {

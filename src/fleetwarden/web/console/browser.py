@@ -1,7 +1,5 @@
 """The session behind a browser's request, and the rendering of its response."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any
@@ -18,18 +16,6 @@ from fleetwarden.presentation import labels, snapshots
 from fleetwarden.presentation.help_entries import entries_for
 from fleetwarden.web.api.context import plane_of, root_of
 from fleetwarden.web.console import assets, components, formatting, log_lines, prose, records, rules, states
-
-__all__ = [
-    "caller_of",
-    "describe_error",
-    "own_page",
-    "redirect",
-    "render",
-    "render_error",
-    "require_same_origin",
-    "session_of",
-    "set_cookie",
-]
 
 
 class _Loader(jinja2.PackageLoader):

@@ -1,7 +1,5 @@
 """The cards of things that wait for a person: incidents, approvals, held grants, unknown outcomes and breakers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -15,17 +13,6 @@ from fleetwarden.web.console.components import USUAL_REASON, Button, Card, addre
 from fleetwarden.web.console.prose import sentence
 from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Visit
-
-__all__ = [
-    "approval_card",
-    "breaker_card",
-    "clear_breaker_button",
-    "held_card",
-    "incident_card",
-    "settle_buttons",
-    "unknown_card",
-    "vote_button",
-]
 
 Item = Mapping[str, Any]
 CAUSE_SHOWN = 200  # characters

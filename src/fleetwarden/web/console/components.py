@@ -1,13 +1,9 @@
 """The values behind the console's components. Pages decide what they contain, and `parts.html` only draws them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
-
-__all__ = ["USUAL_REASON", "Badge", "Button", "Card", "Choice", "address", "preview_button"]
 
 USUAL_REASON = "requested in the console"  # where an operation records a reason, and nobody needs one
 

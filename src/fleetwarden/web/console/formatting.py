@@ -1,7 +1,5 @@
 """Sentences that only the console shows, built on `presentation`.  `now` is the timestamp of the response."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, tzinfo
@@ -28,34 +26,6 @@ from fleetwarden.presentation.labels import (
 )
 from fleetwarden.presentation.times import spelled
 from fleetwarden.web.console.prose import megabytes
-
-__all__ = [
-    "actor",
-    "ago",
-    "approvers_needed",
-    "between",
-    "by_day",
-    "change",
-    "circumstances",
-    "doing",
-    "essentials",
-    "is_manual",
-    "is_web_address",
-    "last_action",
-    "load_in_words",
-    "override_in_words",
-    "policy_approvers",
-    "policy_reason",
-    "rollout_in_words",
-    "short",
-    "status_facts",
-    "stops",
-    "target_version",
-    "title_of",
-    "versions",
-    "votes",
-    "who",
-]
 
 Item = Mapping[str, Any]
 _VERBS: Mapping[str, Mapping[str, str]] = {

@@ -1,7 +1,5 @@
 """Serve a page inside the console's frame. Each is read under the caller's roles, and is whole or else an error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, tzinfo
@@ -20,8 +18,6 @@ from fleetwarden.web.console import holds, progress
 from fleetwarden.web.console.browser import caller_of, describe_error, render, render_error, session_of
 from fleetwarden.web.console.inbox import Inbox
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["FOLLOW", "Reader", "attachment", "page"]
 
 type Reader = Callable[[Visit], Values | Response]
 FOLLOW = "follow"  # in an address: the id of the request whose progress the page shows

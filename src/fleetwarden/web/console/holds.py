@@ -1,7 +1,5 @@
 """The cards of what holds a service back, each with the button that ends it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -13,21 +11,6 @@ from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, act, counted
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card
 from fleetwarden.web.console.visit import Visit
-
-__all__ = [
-    "clear_override_button",
-    "clear_quarantine_button",
-    "dismiss_button",
-    "drift_buttons",
-    "freeze_card",
-    "freezes_of",
-    "holds_of",
-    "lift_button",
-    "may_freeze",
-    "quarantine_card",
-    "quarantines_of",
-    "scope_of",
-]
 
 Item = Mapping[str, Any]
 

@@ -1,7 +1,5 @@
 """Everything that waits for a person, each thing once: an approval that is an incident's step appears with that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -14,8 +12,6 @@ from fleetwarden.web.console import cards
 from fleetwarden.web.console.components import Card
 from fleetwarden.web.console.steps import Steps, buttons_of
 from fleetwarden.web.console.visit import Visit
-
-__all__ = ["Inbox", "outages_first"]
 
 Item = Mapping[str, Any]
 INCIDENTS_MAX = 200

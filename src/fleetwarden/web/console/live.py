@@ -1,7 +1,5 @@
 """Server-sent events that make an open page reload its content."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Callable
 
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.ports.stores import Page
 from fleetwarden.web.api.context import plane_of
 from fleetwarden.web.console.browser import caller_of, session_of
-
-__all__ = ["Streams", "router"]
 
 POLL_S = 0.5
 POLLS = 6  # a stream is short, so that it never delays a shutdown; the browser reconnects

@@ -1,12 +1,8 @@
 """Lines of a program's output as HTML. The text is always escaped: only our own colours and marks are markup."""
 
-from __future__ import annotations
-
 import re
 
 from markupsafe import Markup, escape
-
-__all__ = ["html_of", "level_of"]
 
 _CODE = re.compile(r"\x1b\[([0-9;]{0,32})m")
 _COLOURS = ("grey", "red", "green", "yellow", "blue", "magenta", "cyan", "")

@@ -1,7 +1,5 @@
 """How far a request has come, from its story: as one card that follows it to its end, and as a list of steps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import islice
@@ -15,8 +13,6 @@ from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import Badge, Card
 from fleetwarden.web.console.states import badge_of, outcome
 from fleetwarden.web.console.visit import Visit
-
-__all__ = ["Chapter", "chapters", "followed", "summary"]
 
 Item = Mapping[str, Any]
 LINES_SHOWN = 6

@@ -1,7 +1,5 @@
 """Turn the plane's sentences into HTML: readable times and sizes, and links in place of record ids."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 
@@ -9,8 +7,6 @@ from markupsafe import Markup
 
 from fleetwarden.domain.releases.names import Names, short
 from fleetwarden.presentation import times
-
-__all__ = ["RECORD_TOPICS", "clock_time", "exact", "megabytes", "plain", "sentence"]
 
 RECORD_TOPICS = {
     "A": "approvals", "C": "foreign", "D": "decisions", "E": "events", "F": "freezes", "I": "intents", "N": "journal",

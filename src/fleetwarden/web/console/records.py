@@ -1,7 +1,5 @@
 """Rows and field lists for ledger records of any kind."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -10,8 +8,6 @@ from fleetwarden.presentation.labels import act
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import USUAL_REASON, Badge
 from fleetwarden.web.console.states import badge_of, outcome
-
-__all__ = ["Row", "fields", "row_of", "value_text"]
 
 Item = Mapping[str, Any]
 _REPEATED = frozenset({"job_id", "short_id", "action_id", "service"})

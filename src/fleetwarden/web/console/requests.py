@@ -1,7 +1,5 @@
 """The action that an address or a form describes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TypedDict
 
@@ -11,8 +9,6 @@ from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.domain.policy.validation import replica_param
 from fleetwarden.web.console.components import Choice
 from fleetwarden.web.console.visit import Values, whole_number
-
-__all__ = ["DURATIONS", "Action", "action_of", "duration_of"]
 
 DURATIONS = (
     Choice("30m", "For 30 minutes"),

@@ -4,8 +4,6 @@ A token opens a session, whose random id is kept in an HttpOnly, SameSite cookie
 and a same-origin request. A form's result or error appears on the next page, which follows a request to its end.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
@@ -41,8 +39,6 @@ from fleetwarden.web.console.browser import (
 from fleetwarden.web.console.frame import FOLLOW
 from fleetwarden.web.console.holds import scope_of
 from fleetwarden.web.console.requests import action_of, duration_of
-
-__all__ = ["router"]
 
 
 class Followed(NamedTuple):

@@ -1,7 +1,5 @@
 """A policy's rules and budgets in sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -12,8 +10,6 @@ from fleetwarden.presentation.times import spelled
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import Badge
 from fleetwarden.web.console.records import value_text
-
-__all__ = ["RuleText", "budget_in_words", "budgets_left", "defaults_in_words", "rule_in_words"]
 
 Item = Mapping[str, Any]
 _SUBJECTS: Mapping[str, str] = {

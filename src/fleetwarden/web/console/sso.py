@@ -1,7 +1,5 @@
 """The console's routes for single sign-on. Both are GET requests, tied to one browser by the attempt's cookie."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 
@@ -13,8 +11,6 @@ from fleetwarden.app.auth.sso.sign_in import ATTEMPT_S, CALLBACK
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.web.api.context import plane_of, root_of
 from fleetwarden.web.console.browser import describe_error, redirect, render, session_of, set_cookie
-
-__all__ = ["router"]
 
 ATTEMPTS_MAX = 4  # cookies of one browser; each tab has its own
 log = structlog.get_logger(__name__)

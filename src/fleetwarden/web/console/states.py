@@ -1,15 +1,11 @@
 """The state of a service and the outcome of a request, each as one badge."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 
 from fleetwarden.app.responses import core
 from fleetwarden.presentation.labels import state_of
 from fleetwarden.web.console.components import Badge
-
-__all__ = ["badge_of", "condition", "outcome", "readiness"]
 
 _BADGES = {
     "prepared": Badge("busy", "About to begin"),

@@ -1,7 +1,5 @@
 """The next steps of an incident or a concern as cards with buttons. A step's `verb` or `action` chooses the button."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -17,8 +15,6 @@ from fleetwarden.presentation.labels import act, counted, requester
 from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card, address, preview_button
 from fleetwarden.web.console.visit import Visit, missing_role
-
-__all__ = ["Steps", "buttons_of", "rollout_button"]
 
 Item = Mapping[str, Any]
 REQUESTS_LISTED = 500

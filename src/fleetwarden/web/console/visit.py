@@ -1,7 +1,5 @@
 """One person's request for a page, with the reads that several parts of a page share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, tzinfo
@@ -13,8 +11,6 @@ from fleetwarden.app.auth.voting import grant_refusal
 from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.web.api.context import ServedPlane
-
-__all__ = ["Values", "Visit", "missing_role", "whole_number"]
 
 type Values = dict[str, Any]
 

@@ -1,7 +1,5 @@
 """Routes for proposing and previewing an action. The response is the policy verdict, even if it is a denial."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends
@@ -18,8 +16,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN, RequiredReason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["actions"], dependencies=[Depends(no_query)])
 

@@ -1,7 +1,5 @@
 """Route for dismissing a service's alerts."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Depends
@@ -13,8 +11,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import Name, RequiredReason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["events"], dependencies=[Depends(no_query)])
 

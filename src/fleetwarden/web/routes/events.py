@@ -4,8 +4,6 @@ Bodies are validated on dedicated threads and then queue without holding a threa
 rest of the API.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 import anyio.to_thread
@@ -24,8 +22,6 @@ from fleetwarden.web.api.event_batcher import TOGETHER_BYTES, EventBatcher
 from fleetwarden.web.api.fields import NAME_PATTERN
 from fleetwarden.web.api.queries import hint_from, hint_parameter
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["EventsFirst", "Taken", "TakenEvent", "router"]
 
 SMALL_BYTES: Final = 64 * 1024  # larger bodies are read only after authentication
 router = APIRouter(tags=["events"])

@@ -3,8 +3,6 @@
 The gate webhook also accepts a token in the body, because its sender may be unable to set headers.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Path, Request
@@ -21,8 +19,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN, id_pattern
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["gates", "router"]
 
 router = APIRouter(tags=["actions"], dependencies=[Depends(no_query)])
 gates = APIRouter(tags=["actions"], dependencies=[Depends(no_query)])

@@ -1,7 +1,5 @@
 """Routes for freezes (the kill switch) and for settling unknown outcomes."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Annotated, Literal
 
@@ -19,8 +17,6 @@ from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import TEXT_PATTERN, ActionId, Reason, RequiredReason, id_pattern
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["freeze and recovery"], dependencies=[Depends(no_query)])
 

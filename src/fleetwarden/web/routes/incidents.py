@@ -1,7 +1,5 @@
 """Routes that list and show incidents, and list the other concerns."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
@@ -14,8 +12,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import short_id
 from fleetwarden.web.api.queries import no_query, page_from, query_parameters
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 _FILTERS, _STATES = ("target", "state"), ("open", "resolved")

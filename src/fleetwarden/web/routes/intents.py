@@ -1,7 +1,5 @@
 """Route for a scale intent's lineage. Intents themselves are listed by `records`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fastapi import APIRouter, Depends, Path
@@ -11,8 +9,6 @@ from starlette.responses import Response
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["Lineage", "router"]
 
 router = APIRouter(tags=["ledger"], dependencies=[Depends(no_query)])
 Json = dict[str, Any]

@@ -3,8 +3,6 @@
 `app.ledger.export` builds each page in one short read. The client verifies it.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Path, Query, Request
@@ -19,7 +17,6 @@ from fleetwarden.web.api.responses import answer
 DIGEST = "^sha256:[0-9a-f]{64}$"
 _Digest = Annotated[str, Path(json_schema_extra={"pattern": DIGEST})]
 
-__all__ = ["router"]
 
 router = APIRouter(tags=["ledger"])
 _CursorQuery = Annotated[

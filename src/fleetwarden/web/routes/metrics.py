@@ -1,7 +1,5 @@
 """Prometheus metrics. They require the viewer role unless configured as public."""
 
-from __future__ import annotations
-
 from fastapi import APIRouter, Request
 from fastapi.security.utils import get_authorization_scheme_param
 from starlette.responses import Response
@@ -9,8 +7,6 @@ from starlette.responses import Response
 from fleetwarden.app.auth.identity import Role, require
 from fleetwarden.app.diagnostics.metrics import CONTENT_TYPE
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX, Plane
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["probes"])
 

@@ -1,7 +1,5 @@
 """Routes for service overrides, drift handling, the plan and service history."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from fastapi import APIRouter, Depends, Request
@@ -14,8 +12,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import KeptName, Name, Reason, RequiredReason
 from fleetwarden.web.api.queries import history_from, history_parameters, no_query, reason_from, reason_parameter
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["wishes"])
 REPLICAS_MAX = 100_000

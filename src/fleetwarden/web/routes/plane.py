@@ -1,7 +1,5 @@
 """Routes for the plane's health, diagnostics and shutdown."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from fastapi import APIRouter, BackgroundTasks, Depends, Request
@@ -17,8 +15,6 @@ from fleetwarden.web.api.context import serving
 from fleetwarden.web.api.fields import Reason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["plane"], dependencies=[Depends(no_query)])
 

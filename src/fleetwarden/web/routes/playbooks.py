@@ -1,7 +1,5 @@
 """Route for listing custom and built-in playbooks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fastapi import APIRouter, Depends
@@ -11,8 +9,6 @@ from starlette.responses import Response
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["events"], dependencies=[Depends(no_query)])
 

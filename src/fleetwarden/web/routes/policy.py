@@ -1,7 +1,5 @@
 """Routes for the active policy and runtime rule overrides, which apply from the next decision."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from fastapi import APIRouter, Depends
@@ -19,8 +17,6 @@ from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import TEXT_PATTERN, Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["policy"], dependencies=[Depends(no_query)])
 

@@ -1,7 +1,5 @@
 """Liveness and readiness probes. They need no token."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from fastapi import APIRouter
@@ -10,8 +8,6 @@ from starlette.responses import Response
 
 from fleetwarden.web.api.auth import Plane
 from fleetwarden.web.api.probes import liveness, readiness
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["probes"])
 

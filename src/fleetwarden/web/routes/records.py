@@ -1,7 +1,5 @@
 """Routes that list records, newest first, and get one by id."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 from typing import Any, NamedTuple
@@ -22,8 +20,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import short_id
 from fleetwarden.web.api.queries import no_query, page_from, query_parameters
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["LISTED", "Listed", "router"]
 
 
 class Listed(NamedTuple):

@@ -1,7 +1,5 @@
 """Routes for services, fleet status and explanations."""
 
-from __future__ import annotations
-
 from fastapi import APIRouter, Depends
 from starlette.responses import Response
 
@@ -10,8 +8,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 

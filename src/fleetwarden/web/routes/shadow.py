@@ -1,7 +1,5 @@
 """Routes for shadow reports, which compare autoscaling recommendations with actual replica counts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fastapi import APIRouter, Request
@@ -13,8 +11,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import Name
 from fleetwarden.web.api.queries import page_from, query_parameters, since_from
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 SINCE: dict[str, Any] = {

@@ -1,7 +1,5 @@
 """Routes for reading signals and pushing samples. A batch is accepted or rejected as a whole."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Any
 
@@ -18,8 +16,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN
 from fleetwarden.web.api.queries import no_query, signal_page_from, signal_page_parameters
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 Time = Annotated[str | None, Field(max_length=64, json_schema_extra={"format": "date-time"})]
 router = APIRouter(tags=["signals"])

@@ -1,7 +1,5 @@
 """Routes for the stored copies of a service's data."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Query, Request
@@ -13,8 +11,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import TEXT_PATTERN, Name
 from fleetwarden.web.api.queries import known_query, no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 TAR = "application/x-tar"

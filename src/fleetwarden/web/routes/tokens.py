@@ -1,7 +1,5 @@
 """Routes for API tokens. A secret is returned once, on creation, and never stored."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Depends
@@ -19,8 +17,6 @@ from fleetwarden.web.api.errors import Malformed
 from fleetwarden.web.api.fields import NAME_PATTERN, TEXT_PATTERN, Name
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 ROLES_MAX = 20
 _GROUP = NAME_PATTERN.removeprefix("^").removesuffix("$")

@@ -1,7 +1,5 @@
 """Routes for the services that follow a registry."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Depends
@@ -13,8 +11,6 @@ from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import Name, Reason
 from fleetwarden.web.api.queries import no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["fleet"], dependencies=[Depends(no_query)])
 

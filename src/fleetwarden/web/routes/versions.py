@@ -1,7 +1,5 @@
 """Routes for a service's versions, releases and recent logs."""
 
-from __future__ import annotations
-
 from fastapi import APIRouter, Depends, Request
 from pydantic import BaseModel
 from starlette.responses import Response
@@ -12,8 +10,6 @@ from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import Name
 from fleetwarden.web.api.queries import log_filter_from, log_parameters, no_query
 from fleetwarden.web.api.responses import answer
-
-__all__ = ["router"]
 
 router = APIRouter(tags=["fleet"])
 

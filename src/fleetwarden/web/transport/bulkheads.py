@@ -4,8 +4,6 @@ A request occupies its bulkhead only while the plane works on it: not while its 
 response has begun.  Slow clients and streams therefore take no room.  The liveness probe needs no thread and passes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 
@@ -15,8 +13,6 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from fleetwarden.web.api.errors import problem
 from fleetwarden.web.transport.headers import HEADERS
 from fleetwarden.web.transport.subpath import route_path
-
-__all__ = ["Bulkheads", "reserve_threads"]
 
 REQUESTS_MAX: Final = 512  # per bulkhead, running or queued
 THREADS: Final = {"freeze": 4, "readiness": 2, "API": 40, "console": 8}  # alerts have the event batcher's

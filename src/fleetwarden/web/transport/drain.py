@@ -4,16 +4,12 @@ Closing while the client is still sending resets the connection, so it would nev
 response is sent first, and then a bounded amount of the remaining body is discarded.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final
 
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
-
-__all__ = ["TakesTheRest"]
 
 REST_MAX: Final = 256 * 1024 * 1024
 REST_S: Final = 10.0

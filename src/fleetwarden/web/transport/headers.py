@@ -3,16 +3,12 @@
 The headers forbid caching, MIME sniffing, framing, and inline or foreign scripts. Tracebacks never reach the client.
 """
 
-from __future__ import annotations
-
 from collections.abc import MutableMapping
 from typing import Any
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fleetwarden.web.api.errors import answer_to_unexpected
-
-__all__ = ["HEADERS", "Guard"]
 
 HEADERS = {
     "Cache-Control": "no-store",

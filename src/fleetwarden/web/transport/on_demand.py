@@ -1,7 +1,5 @@
 """Loads the API and console at the first request that is not a probe. They take a fifth of a plane's memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 
@@ -11,8 +9,6 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from fleetwarden.web.api.context import ServedPlane
 from fleetwarden.web.api.probes import liveness, readiness
 from fleetwarden.web.transport.headers import Guard
-
-__all__ = ["OnDemand"]
 
 
 class OnDemand:

@@ -8,15 +8,11 @@ uvicorn writes a response's head and body separately, and each system call yield
 same loop iteration are combined.
 """
 
-from __future__ import annotations
-
 import asyncio
 import resource
 from typing import Any, Final
 
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
-
-__all__ = ["HEAD_BYTES_MAX", "Joined", "Wire", "reserve_descriptors"]
 
 HEAD_BYTES_MAX: Final = 64 * 1024
 HEAD_TIMEOUT_S: Final = 10.0  # a connection without a request in progress is closed after this long

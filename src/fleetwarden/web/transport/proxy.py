@@ -3,15 +3,11 @@
 The proxy terminates TLS and forwards the scheme. Other peers are rejected because their tokens would be unencrypted.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
-
-__all__ = ["BehindProxy", "Network", "client_address"]
 
 type Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _FORWARDED_FOR = "fleetwarden.forwarded_for"  # in the scope of a request that came through the proxy

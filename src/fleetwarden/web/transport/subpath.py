@@ -3,13 +3,9 @@
 The console's links always carry that path. A proxy may therefore strip it or pass it on, and direct access still works.
 """
 
-from __future__ import annotations
-
 from urllib.parse import unquote
 
 from starlette.types import ASGIApp, Receive, Scope, Send
-
-__all__ = ["SubPath", "route_path"]
 
 _API = ("/api/fleet/", "/api/openapi.json")  # never shortened, even if the public path is /api
 

@@ -4,8 +4,6 @@ Only the refusal waits. A right token is served at once from any address, so nob
 outside the bulkheads, where it takes no thread and no place from other requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from collections.abc import Awaitable, Callable
@@ -15,8 +13,6 @@ import structlog
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from fleetwarden.web.transport.proxy import client_address
-
-__all__ = ["WrongTokens"]
 
 log = structlog.get_logger(__name__)
 UNDELAYED: Final = 3  # failures, which allow for typing errors

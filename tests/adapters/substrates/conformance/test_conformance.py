@@ -1,7 +1,5 @@
 """The contract of the substrate seam: provider, observer, actuator and recovery."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

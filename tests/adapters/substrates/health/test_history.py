@@ -1,7 +1,5 @@
 """Probe results in a row become a status; nothing is called down that may only be starting."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """One question to an instance, bounded as a whole: HTTP, TCP, a command."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """The yard of every test here."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -5,8 +5,6 @@ WHEN: `never` (waits until it is killed), `becomes a bad parent`, or the point a
 `before spawn`, `after spawn`, `after SIGTERM`, `after SIGKILL`, `after all`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

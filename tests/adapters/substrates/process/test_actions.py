@@ -1,7 +1,5 @@
 """Start, stop, restart and scale of real processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The plane goes, the services stay, and the next plane finds them: by their files, and by their markers."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What a process leaves behind, read from its file before it is ended."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

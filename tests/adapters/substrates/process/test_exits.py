@@ -1,7 +1,5 @@
 """A death is known at once, and its manner only to whom the kernel tells it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """What goes wrong with actions on real processes, and the honest account of it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Whose processes are these: slot files and live processes brought together, without any process."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import pytest

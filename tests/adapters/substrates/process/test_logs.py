@@ -1,7 +1,5 @@
 """Output goes to plain files, rotated by copying under whoever writes to them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What an observer says of real processes: readiness, ages of readings, deaths as they happen."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

@@ -1,7 +1,5 @@
 """Deploy and roll back of real processes: versions, what keeps its version, and where a rollout stops."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

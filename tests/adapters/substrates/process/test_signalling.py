@@ -1,7 +1,5 @@
 """A signal reaches the very process that is meant, or nobody."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

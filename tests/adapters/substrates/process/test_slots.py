@@ -1,7 +1,5 @@
 """The files that remember slots: whole or unreadable, never half believed."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import threading

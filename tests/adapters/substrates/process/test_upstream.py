@@ -1,7 +1,5 @@
 """The upstream file of real processes, as a proxy would load it, and the ports of a start-first rollout."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

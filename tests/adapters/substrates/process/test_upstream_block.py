@@ -1,7 +1,5 @@
 """`process.upstream` in fleet.yml."""
 
-from __future__ import annotations
-
 import pytest
 
 from fleetwarden.domain.fleet import Upstream

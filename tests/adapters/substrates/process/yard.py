@@ -1,7 +1,5 @@
 """A yard of real processes for one test: a substrate over a folder of its own, and all of them ended afterwards."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -4,8 +4,6 @@
 there is one.  Interrupted (Ctrl-C, or a signal to end), it tells what it has compared so far, and exits with 130.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import signal

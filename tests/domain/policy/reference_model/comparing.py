@@ -1,7 +1,5 @@
 """The product's decision beside the model's, world by world."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -10,6 +8,9 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy import engine as product
 from fleetwarden.domain.policy.budgets import Use as CountedUse
+from fleetwarden.domain.policy.document import Policy
+from fleetwarden.domain.policy.parser import read_override, read_policy
+from fleetwarden.domain.policy.rules import Rule
 from tests.domain.policy.reference_model import model
 from tests.domain.policy.reference_model.worlds import Asked, World, asked, world
 
@@ -52,8 +53,8 @@ def compare(first: int, last: int) -> Compared:
     cases = 0
     for number in range(first, last):
         made = world(number)
-        policy = product.read_policy(located(made.policy, "policy.yml"), text_digest="sha256:none")
-        read = [product.read_override(name, record, active=active) for name, record, active in made.stored]
+        policy = read_policy(located(made.policy, "policy.yml"), text_digest="sha256:none")
+        read = [read_override(name, record, active=active) for name, record, active in made.stored]
         rules = [rule for rule in read if rule is not None]
         for place, entry in enumerate(asked(made)):
             said = _said(policy, rules, entry)
@@ -73,7 +74,7 @@ def compare_chunk(chunk: tuple[int, int]) -> Compared:
         raise RuntimeError(f"worlds {chunk[0]} to {chunk[1] - 1}: {error!r}") from None
 
 
-def _said(policy: product.Policy, rules: Sequence[product.Rule], one: Asked) -> product.Ruling:
+def _said(policy: Policy, rules: Sequence[Rule], one: Asked) -> product.Ruling:
     return product.decide(
         policy,
         rules,

@@ -4,8 +4,6 @@ Shares no code with the product, not even the standard library's glob matcher th
 policy as the plain mapping that a file holds.  If the two differ, one of them is wrong, and this one can be read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Random cases against the model (run this package for more), and proof that the model notices faults."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 
@@ -53,8 +51,9 @@ def _overrides_are_not_looked_at(patch: pytest.MonkeyPatch) -> None:
 
 
 def _the_rules_that_ship_never_decide(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(document, "SHIPPED", document.Policy(
-        rules=(), defaults=policy.SHIPPED.defaults, options=policy.SHIPPED.options, digest="", source=""))  # fmt: skip
+    defaults, options = document.SHIPPED.defaults, document.SHIPPED.options
+    without_rules = document.Policy(rules=(), defaults=defaults, options=options, digest="", source="")
+    patch.setattr(document, "SHIPPED", without_rules)
 
 
 def _any_rule_of_a_caller_displaces_the_next(patch: pytest.MonkeyPatch) -> None:

@@ -3,8 +3,6 @@
 Everything of one world follows from its number alone, so a case is named by (world, place) and can be repeated.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from random import Random

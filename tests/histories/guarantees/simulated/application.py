@@ -1,7 +1,5 @@
 """The software that a simulated replica runs, with the data that outlives it."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A Docker engine with one Compose project, as its HTTP API and its events show it."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What simulated Compose and Swarm share: a registry, an image store, and the routing of the engine's HTTP API."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from datetime import UTC, datetime

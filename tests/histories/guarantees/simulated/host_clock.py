@@ -1,7 +1,5 @@
 """The wall clock of the simulated host, which a story may step. The world and its oracle keep true time."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

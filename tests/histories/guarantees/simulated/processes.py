@@ -1,7 +1,5 @@
 """Local processes: the stepped substrate of the protocol's simulation, running the simulated application."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Revision

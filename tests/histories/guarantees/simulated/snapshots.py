@@ -1,7 +1,5 @@
 """The volumes of snapshots, and the containers that fill and restore them."""
 
-from __future__ import annotations
-
 import json
 import math
 

@@ -1,7 +1,5 @@
 """A Swarm manager with the default update and restart policies, whose tasks run on another node."""
 
-from __future__ import annotations
-
 from tests.histories.guarantees.simulated.engine import (
     Engine,
     Health,

@@ -1,7 +1,5 @@
 """Connect the real Docker adapter to a simulated engine: only its sockets and threads are replaced."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """The simulated world: every pass of a real plane, on the injected clock, over simulated processes or engines."""
 
-from __future__ import annotations
-
 import html
 import io
 import json

@@ -1,7 +1,5 @@
 """The actuator: checks a request, dispatches it, and reports its outcome.  docs/reference/docker.md lists the codes."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.docker.actions import guards
 from fleetwarden.adapters.substrates.docker.actions.container_actions import ContainerActions
 from fleetwarden.adapters.substrates.docker.actions.hooks import HOOK_S
@@ -21,8 +19,6 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = ["DockerActuator"]
 
 DEADLINE_MAX_S = 600.0
 BASE_S = 30.0

@@ -1,7 +1,5 @@
 """The checks of `doctor`: connections, names, counts that cannot work, a competing healer, and limited repairs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 
@@ -28,8 +26,6 @@ from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.sets import left_behind
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice, KeepAdvice
 from fleetwarden.wording.sentences import say
-
-__all__ = ["diagnose"]
 
 
 def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> list[str]:

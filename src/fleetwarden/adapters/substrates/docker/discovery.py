@@ -1,7 +1,5 @@
 """List an engine's workloads as registry entries.  They declare no count and no image, so both stay as found."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -32,8 +30,6 @@ from fleetwarden.domain.reconciliation.dependencies import DEPENDENCIES_MAX, ref
 from fleetwarden.domain.registry.labels import LabelRequests, settings_among
 from fleetwarden.domain.registry.selectors import NARROWING, OPT_IN
 from fleetwarden.ports.substrates import Discovery
-
-__all__ = ["discover"]
 
 _TERM = re.compile(r"[\w./-]+(!?=(?!=).*)?")
 SERVED: Micros = 60 * SECOND  # a longer run is taken for a server's

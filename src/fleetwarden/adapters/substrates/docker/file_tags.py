@@ -1,7 +1,5 @@
 """Keep a service's Compose files in step with a deploy or rollback: write the new tag, or warn that a person has to."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.actions.recreate import image_for_file
 from fleetwarden.adapters.substrates.docker.compose.compose_files import files_of
@@ -24,8 +22,6 @@ from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.versions import JOB_IMAGES, NAMED_IMAGE
-
-__all__ = ["check_file_unchanged", "prepare_file", "update_file"]
 
 
 def check_file_unchanged(operation: Operation, container: Container) -> None:

@@ -1,15 +1,11 @@
 """Read the requests for healing and updates in a workload's labels, also in those of autoheal and Watchtower."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests, invalid_switches, is_protected
-
-__all__ = ["WATCHTOWER", "heals", "requests_of"]
 
 WATCHTOWER = "com.centurylinklabs.watchtower."
 _AUTOHEAL, _AUTOHEAL_RESTARTS = "autoheal", "autoheal.restart.enable"

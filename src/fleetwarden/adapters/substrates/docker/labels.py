@@ -1,7 +1,5 @@
 """The labels and name suffixes that the substrate reads and writes."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Find what a plane has left on an engine, and how to remove each thing. No plane may run meanwhile."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
@@ -18,8 +16,6 @@ from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.identifiers import digest, rfc3339
 from fleetwarden.domain.rollouts.snapshots import Occasion, Snapshot
-
-__all__ = ["Leftover", "Leftovers"]
 
 WRITE_S = 600.0
 FOLDERS_MAX = 100_000

@@ -1,7 +1,5 @@
 """Apply a selector's `heal_label` and its limits on updates, by expressing them as labels of each workload."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.label_requests import WATCHTOWER
@@ -11,8 +9,6 @@ from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
 from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.registry.labels import name_patterns
 from fleetwarden.domain.registry.selectors import NARROWING
-
-__all__ = ["Candidate", "narrowed"]
 
 Candidate = tuple[DockerSpec, Mapping[str, str], str]  # with its labels, and the reason to skip it or ""
 _FOLLOW = ("fleetwarden.follow", "fleetwarden/follow")

@@ -1,7 +1,5 @@
 """Observe containers, Compose services and Swarm services, with one bulk read per endpoint."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -57,8 +55,6 @@ from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
-
-__all__ = ["DockerFleetObserver"]
 
 LOST_AFTER_S = 5.0
 IMAGES_S = 4.0  # of a pass's 10 s. The images of the remaining workloads are kept by later passes, or before an action

@@ -1,7 +1,5 @@
 """The substrate provider for Docker."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
@@ -11,8 +9,6 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.registry.substrates import InvalidService, ParseContext
 from fleetwarden.ports.substrates import Discovery, Substrate, SubstrateContext
-
-__all__ = ["DockerProvider"]
 
 
 class DockerProvider:

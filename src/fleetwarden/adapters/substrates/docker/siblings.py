@@ -1,15 +1,11 @@
 """Name the services of a project that an update leaves on the old image, although they have the same tag."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.data.snapshot_tasks import is_member
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.actions import Source
 from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.sentences import listed
-
-__all__ = ["left_behind"]
 
 
 def left_behind(operation: Operation, old: Container) -> str:

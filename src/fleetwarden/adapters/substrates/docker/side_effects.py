@@ -1,7 +1,5 @@
 """The side effects of each kind of action on containers, for its impact."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
@@ -25,8 +23,6 @@ from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
-
-__all__ = ["outdated_file", "outdated_pin", "side_effects", "unconfirmed"]
 
 _LOST = "files outside volumes are lost"
 _SAVED = "files outside volumes stay behind, in a copy"

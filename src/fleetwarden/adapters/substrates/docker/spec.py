@@ -1,7 +1,5 @@
 """The `docker:` block of a service, and its parser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -19,17 +17,6 @@ from fleetwarden.domain.parsing.values import number, quoted, text
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import read_host
 from fleetwarden.domain.specs.follow import Track
-
-__all__ = [
-    "CONTAINERS",
-    "LOCAL",
-    "DockerSpec",
-    "endpoint_problem",
-    "read_docker",
-    "reference_problem",
-    "spec_of",
-    "writes_tag",
-]
 
 LOCAL = "local"
 # Not self-healing: a restart policy ignores health checks.  A container that the engine is restarting is "starting".

@@ -4,8 +4,6 @@ A deploy, a rollback and a start-first restart create a new container beside the
 engine's own, so that the container comes back even if the plane does not.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -65,8 +63,6 @@ from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
 from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = ["DockerStepper"]
 
 STABLE_S = 2.0  # how long a new container without a health check must run
 SLACK_S = 5.0  # the engine's own limits come first

@@ -1,7 +1,5 @@
 """The open Docker substrate of one plane, and the settlement of unknown outcomes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.actions.followed_images import old_image_removals, tag_move
@@ -15,19 +13,18 @@ from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import CONTAINERS, LOCAL, spec_of
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
-from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import restarted_by_request
 from fleetwarden.domain.actions import Kind, OutboxRecord, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.images import image_in
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
 from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 from fleetwarden.ports.evidence import LogQuery, RawLog
-from fleetwarden.ports.substrates import ImageChange, SubstrateContext, Usage
-
-__all__ = ["DockerSubstrate"]
+from fleetwarden.ports.substrates import SubstrateContext, Usage
+from fleetwarden.ports.updates import ImageChange
 
 
 class DockerSubstrate:

@@ -1,7 +1,5 @@
 """CPU and memory use from the engine's stats.  CPU is the rate between two calls."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -12,8 +10,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import micros
 from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
-
-__all__ = ["UsageMeter"]
 
 CONCURRENCY = 32  # older engines take a second per call
 SSH_CONCURRENCY = 8  # sshd drops more than ten simultaneous logins

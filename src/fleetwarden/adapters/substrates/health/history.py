@@ -4,14 +4,10 @@ A healthy instance is down after the configured number of consecutive failures. 
 one that this plane has never seen healthy is unknown until enough probes have failed.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from fleetwarden.domain.fleet import HealthCheck, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["ProbeHistory", "ProbeResult", "judge"]
 
 VERDICT_LASTS: Micros = 15 * SECOND  # while no further probe can run
 

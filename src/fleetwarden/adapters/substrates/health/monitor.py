@@ -3,8 +3,6 @@
 A slower probe continues in the background and is collected by the next observation, never duplicated.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Hashable, Sequence
 from concurrent.futures import Future, wait
@@ -17,8 +15,6 @@ from fleetwarden.adapters.substrates.health.history import ProbeHistory, ProbeRe
 from fleetwarden.adapters.substrates.health.probes import ProbePool
 from fleetwarden.domain.fleet import HealthCheck
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = ["Probe", "ProbeMonitor"]
 
 HISTORIES_MAX = 8192  # the least recently probed are dropped
 AT_ONCE = 8  # healthy services that are probed without a pause

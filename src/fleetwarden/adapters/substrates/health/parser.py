@@ -1,7 +1,5 @@
 """Parse a `health:` block."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 
@@ -9,8 +7,6 @@ from fleetwarden.adapters.substrates.commands import Placeholders, read_command
 from fleetwarden.domain.fleet import HealthCheck, HealthKind
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, whole
-
-__all__ = ["PORT_MAX", "read_health"]
 
 PORT_MAX = 65_535
 _KINDS = ("http", "tcp", "command")

@@ -5,8 +5,6 @@ their timeout on every byte, and follow redirects and proxies. Probes run on a b
 stuck in the kernel blocks neither a pass nor shutdown.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -26,8 +24,6 @@ from urllib.parse import SplitResult, urlsplit
 import psutil
 
 from fleetwarden.adapters.substrates.health.history import ProbeResult
-
-__all__ = ["ProbePool", "command_probe", "has_route", "http_probe", "tcp_probe"]
 
 # Errors caused by this machine or the configuration, not by the probed instance.
 _NOT_ASKED = frozenset(

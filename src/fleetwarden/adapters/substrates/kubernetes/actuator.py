@@ -5,8 +5,6 @@ its resourceVersion.  A 409 means that nothing was written: if only the status h
 the patch is planned again, at no cost in approvals or budget.  A changed spec is a refusal.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping
@@ -44,8 +42,6 @@ from fleetwarden.domain.releases.versions import ROLLOUTS, STILL_DECLARED_BY, UN
 from fleetwarden.ports.actuation import ActuationCall
 from fleetwarden.ports.drain import DrainEvidence, DrainProvider
 from fleetwarden.ports.system import Clock
-
-__all__ = ["KubernetesActuator"]
 
 ATTEMPTS_MAX = 8
 DEADLINE_S = 20.0

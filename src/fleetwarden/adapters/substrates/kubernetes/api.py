@@ -4,8 +4,6 @@ Refused: a permanent rejection.  Conflict: a failed precondition.  Retryable: no
 OutcomeUnknown: a write may have been applied.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -19,8 +17,6 @@ from fleetwarden.adapters.retry_after import retry_after_s
 from fleetwarden.adapters.substrates.kubernetes.kubeconfig import Context, Kubeconfig
 from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, Fields, Resource
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, OutcomeUnknown, Refused, Retryable, Throttled
-
-__all__ = ["Api", "decode"]
 
 PAGE_SIZE = 500
 READ_TIMEOUT_S = 8.0

@@ -1,7 +1,5 @@
 """Checks for `doctor`: connection, identity, permissions and competing autoscalers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.reconciliation.ownership import writer_conflict
 from fleetwarden.ports.substrates import Advice
-
-__all__ = ["diagnose"]
 
 WAIT_S = 20
 

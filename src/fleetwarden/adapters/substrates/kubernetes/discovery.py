@@ -1,7 +1,5 @@
 """List workloads as registry entries, and fetch autoscaler manifests for `import hpa`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
@@ -27,8 +25,6 @@ from fleetwarden.domain.parsing.spellings import as_boolean, as_list
 from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry.labels import PROTECTED, LabelRequests, invalid_switches, settings_among
 from fleetwarden.ports.substrates import Discovery
-
-__all__ = ["autoscaler_manifest", "discover"]
 
 _DAEMON_SETS = Resource("DaemonSet", "/apis/apps/v1", "daemonsets", Object)
 _RESERVED = frozenset((ACTION, ZEROED, USED_VERSION, PROTECTED, OUTPUT_LABEL))

@@ -3,8 +3,6 @@
 Kubernetes applies neither a PodDisruptionBudget nor a quorum to its own rollouts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.adapters.substrates.kubernetes import drain
@@ -13,8 +11,6 @@ from fleetwarden.adapters.substrates.kubernetes.readers import Reader
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["check_rollout", "fewest_ready"]
 
 
 def check_rollout(reader: Reader, spec: KubernetesSpec, workload: Workload, request: ActionRequest) -> str:

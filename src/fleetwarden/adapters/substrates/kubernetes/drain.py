@@ -3,8 +3,6 @@
 Kubernetes applies PodDisruptionBudgets to evictions only, so they are evaluated here for the state after a reduction.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 
@@ -14,8 +12,6 @@ from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, Kubern
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.drain import DrainEvidence
-
-__all__ = ["assess", "validate", "violations"]
 
 AGE_MAX_S = 30
 SKEW_MAX_S = 5

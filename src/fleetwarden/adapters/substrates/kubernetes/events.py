@@ -1,7 +1,5 @@
 """Kubernetes Events for what the plane does, so that `kubectl describe` shows who acted and why."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import structlog
@@ -11,8 +9,6 @@ from fleetwarden.adapters.substrates.kubernetes.objects import FIELD_MANAGER, Wo
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.errors import FleetError
-
-__all__ = ["emit"]
 
 log = structlog.get_logger(__name__)
 TIMEOUT_S = 2.0

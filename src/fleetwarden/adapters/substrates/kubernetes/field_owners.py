@@ -3,15 +3,11 @@
 A patch makes the plane their manager, so the next server-side apply by Helm, the one with the fix, would conflict.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.objects import ACTION, FIELD_MANAGER, WORKLOADS
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
-
-__all__ = ["return_template"]
 
 Fields = dict[str, Any]
 

@@ -1,7 +1,5 @@
 """Earlier pod templates of a workload, which Kubernetes keeps in its ReplicaSets or ControllerRevisions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
@@ -24,8 +22,6 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.releases.differences import RevisionSettings, flattened
-
-__all__ = ["kept_settings", "kept_template", "template_patch", "unrestored"]
 
 _CONFIGURATION_MARK = re.compile("checksum|hash|reloader", re.IGNORECASE)
 

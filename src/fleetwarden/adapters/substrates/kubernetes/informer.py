@@ -6,8 +6,6 @@ A watch lasts five to ten minutes. TCP keep-alives expose a dead connection. The
 so a longer silence is followed by a new list.
 """
 
-from __future__ import annotations
-
 import copy
 import secrets
 import socket
@@ -23,8 +21,6 @@ import structlog
 from fleetwarden.adapters.substrates.kubernetes.api import READ_TIMEOUT_S, Api, decode
 from fleetwarden.adapters.substrates.kubernetes.objects import Fields, Object, Resource
 from fleetwarden.domain.errors import FleetError, Retryable, Throttled
-
-__all__ = ["Informer"]
 
 log = structlog.get_logger(__name__)
 WATCH_S = 300

@@ -4,8 +4,6 @@ lightkube provides TLS and authentication.  This module adds what kubectl has be
 `tls-server-name`, and exec plugins of API version v1 or with client certificates.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os
@@ -25,8 +23,6 @@ import yaml
 
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
-
-__all__ = ["IN_CLUSTER", "Context", "Kubeconfig", "require_client"]
 
 IN_CLUSTER = "in-cluster"
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")

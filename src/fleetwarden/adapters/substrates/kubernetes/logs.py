@@ -1,7 +1,5 @@
 """Capture pod logs, exit reasons and warning events as evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 
@@ -21,8 +19,6 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence, LogQuery, RawLog
-
-__all__ = ["PodLogs"]
 
 PODS_MAX = 10
 

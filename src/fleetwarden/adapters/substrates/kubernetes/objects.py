@@ -3,8 +3,6 @@
 The API omits zero counts, so they default to 0.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

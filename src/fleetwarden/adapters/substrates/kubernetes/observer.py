@@ -4,8 +4,6 @@ A pass over several services reads the watch caches.  A single service, as obser
 read from the API server.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import defaultdict
@@ -23,8 +21,6 @@ from fleetwarden.adapters.substrates.kubernetes.status import observation
 from fleetwarden.domain.errors import FleetError, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["KubernetesFleetObserver"]
 
 FIRST_LIST_S = 6.0
 NODE_READ_S = 10.0  # how often the node of an unready pod is read

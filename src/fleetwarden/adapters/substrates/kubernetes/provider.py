@@ -1,7 +1,5 @@
 """The substrate provider for Kubernetes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, read_kubernetes, spec_of
@@ -10,8 +8,6 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.registry.substrates import InvalidService, ParseContext
 from fleetwarden.ports.substrates import Discovery, Substrate, SubstrateContext
-
-__all__ = ["KubernetesProvider"]
 
 
 class KubernetesProvider:

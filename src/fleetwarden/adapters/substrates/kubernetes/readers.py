@@ -1,7 +1,5 @@
 """Read a workload and the objects around it, either from the API server or from watch caches."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping
 from threading import Lock
@@ -23,8 +21,6 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.domain.errors import NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Service
-
-__all__ = ["CachedReader", "Clusters", "Reader"]
 
 _RELATED: tuple[Resource[Any], ...] = (PODS, BUDGETS, *SCALERS.values())
 NAMESPACES_MAX = 8  # with more, one cluster-wide watch per resource is used if RBAC allows it

@@ -4,8 +4,6 @@ The kubelet restarts containers that exit or fail a liveness probe, and a new po
 missing capacity. Evicting such pods would only lose their progress or their place on a node.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any
@@ -16,16 +14,6 @@ from fleetwarden.adapters.substrates.kubernetes.readers import Reader
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = [
-    "check_budgets",
-    "check_eviction",
-    "check_node",
-    "evict",
-    "is_cordoned",
-    "why_not_automatically",
-    "why_not_evict",
-]
 
 _NEEDS_ROOM = re.compile("Insufficient|Too many pods")  # which an eviction would free
 FAILOVER: Micros = 60 * SECOND

@@ -1,7 +1,5 @@
 """The digest that a workload's pods run, and the platforms of their nodes."""
 
-from __future__ import annotations
-
 import platform
 import time
 from collections.abc import Sequence
@@ -12,8 +10,6 @@ from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import RunningImage, architecture, parse_reference
-
-__all__ = ["RunningImages"]
 
 NODES_KEPT_S = 3_600.0
 

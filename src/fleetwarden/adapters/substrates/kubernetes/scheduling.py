@@ -4,15 +4,11 @@ Only cordons, taints, the node selector and required node affinity are evaluated
 between pods are not, so a node that passes here may still be rejected by the scheduler.
 """
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.kubernetes.disruption import fewest_ready
 from fleetwarden.adapters.substrates.kubernetes.objects import NODES, Node, Pod, Taint, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import Reader
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["check_schedulable"]
 
 _CORDON = Taint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
 

@@ -1,7 +1,5 @@
 """Read the Secrets that a pod uses, where the plane may, so that their values can be masked in its output."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from contextlib import suppress
@@ -15,8 +13,6 @@ from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.redaction import OUTPUT_LABEL, withheld
 from fleetwarden.domain.secret_values import FILES_MAX, argument_variables, file_variables
-
-__all__ = ["WITHHELD", "PodSecrets"]
 
 WITHHELD = withheld("set rbac.readSecrets")
 

@@ -1,7 +1,5 @@
 """Recognise the workloads that the plane depends on: its own, and that of its store."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from urllib.parse import parse_qs, urlsplit
@@ -11,8 +9,6 @@ from fleetwarden.adapters.substrates.kubernetes.objects import Pod, Workload
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.registry.labels import PROTECTED, is_protected
-
-__all__ = ["SelfTarget"]
 
 
 class SelfTarget:

@@ -1,7 +1,5 @@
 """The `kubernetes:` block of a service, and its parser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, ClassVar, Self
@@ -13,8 +11,6 @@ from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import number, quoted, text, whole, word
 from fleetwarden.domain.records import Record
-
-__all__ = ["DEPLOYMENT", "OBJECT_NAME", "STATEFUL_SET", "KubernetesSpec", "read_kubernetes", "spec_of"]
 
 DEPLOYMENT, STATEFUL_SET = "Deployment", "StatefulSet"
 OBJECT_NAME = re.compile(r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?")

@@ -1,7 +1,5 @@
 """Derive the observation of a service from its workload and pods."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -28,8 +26,6 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.redaction import harmless_words, redact
-
-__all__ = ["last_exit", "observation", "pod_status", "replica"]
 
 NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")

@@ -1,7 +1,5 @@
 """The open Kubernetes substrate of one plane."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
@@ -20,8 +18,6 @@ from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.ports.evidence import LogQuery, RawLog
 from fleetwarden.ports.substrates import SubstrateContext, Usage
-
-__all__ = ["KubernetesSubstrate"]
 
 
 class KubernetesSubstrate:

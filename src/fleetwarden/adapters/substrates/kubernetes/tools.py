@@ -1,10 +1,6 @@
 """Name the other tools that apply a workload."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.kubernetes.objects import Workload
-
-__all__ = ["released_by", "synced_by"]
 
 _ARGO_CD, _FLUX = "Argo CD", "Flux"
 _OWNER_LABELS = {

@@ -1,7 +1,5 @@
 """CPU and memory use from metrics.k8s.io, with one list per namespace."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import defaultdict
@@ -16,8 +14,6 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.parsing.quantities import parse_quantity
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
-
-__all__ = ["measure"]
 
 STARTUP: Micros = 300 * SECOND  # HPA's CPU initialization period
 _DURATION = re.compile(r"([0-9.]+)(h|ms|m|s)")

@@ -1,7 +1,5 @@
 """Read a pod's warning events, which explain failures that leave no output, such as a volume that cannot be mounted."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.api import Api, decode
@@ -9,8 +7,6 @@ from fleetwarden.adapters.substrates.kubernetes.objects import Fields, Pod
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.redaction import MASK, harmless_words, redact_output
 from fleetwarden.domain.sentences import clipped
-
-__all__ = ["Event", "quoted", "warnings_of"]
 
 QUOTED_MAX = 5
 CHARACTERS_MAX = 300

@@ -5,8 +5,6 @@ and lists what was done. The outcome is unknown only if signals were sent and th
 never decides, retries or touches another service.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -37,8 +35,6 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.releases import revisions, versions
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = ["REPLICAS_MAX", "ProcessActuator"]
 
 REPLICAS_MAX = 1000  # processes of one service on one host
 _ENDING_KINDS = frozenset({Kind.STOP, Kind.RESTART, Kind.SCALE, *versions.ROLLOUTS})

@@ -4,8 +4,6 @@ The log file is reused by the next instance and eventually rotated away. Only it
 depend on its size.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -19,8 +17,6 @@ from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import LOG_BYTES_MAX, READ_BYTES_MAX, InstanceEvidence, LogQuery, RawLog
-
-__all__ = ["ProcessEvidence", "tail"]
 
 _BLOCK_BYTES = 1 << 16
 

@@ -1,7 +1,5 @@
 """Reads an unpinned `env_file` at each start, since the configuration learns of an edit only at its next poll."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from threading import Event
@@ -14,8 +12,6 @@ from fleetwarden.domain.fleet import EnvFileSource, Service
 from fleetwarden.domain.parsing.env_file import parse_env
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.ports.system import Clock
-
-__all__ = ["CurrentEnvFiles"]
 
 SETTLE_S = 0.2  # how long an edit must be stable
 

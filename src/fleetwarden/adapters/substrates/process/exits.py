@@ -5,8 +5,6 @@ reaped by pid, never as "any child", which would steal other code's children. On
 adopted processes report `exit unknown`. Without pidfds, the thread polls five times a second.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select
@@ -22,8 +20,6 @@ import structlog
 from fleetwarden._pidfd import pidfd_open
 from fleetwarden.adapters.substrates.process.proc import ProcessId, stat_of
 from fleetwarden.domain.errors import FleetError
-
-__all__ = ["EXIT_UNKNOWN", "ExitWatcher", "ProcessExit"]
 
 log = structlog.get_logger(__name__)
 EXIT_UNKNOWN = "exit unknown"

@@ -4,8 +4,6 @@ The kernel queues an event before the call that causes it returns, so a lookup s
 A folder that cannot be watched is read at every lookup.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os
@@ -17,8 +15,6 @@ from pathlib import Path
 from threading import Lock
 
 import structlog
-
-__all__ = ["FolderCache"]
 
 log = structlog.get_logger(__name__)
 _LIBC = ctypes.CDLL(None, use_errno=True)

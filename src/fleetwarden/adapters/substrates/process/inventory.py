@@ -6,8 +6,6 @@ applies only if the file records a planned spawn, since anything else is a lefto
 process with another key is reported as a duplicate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec
@@ -25,8 +23,6 @@ from fleetwarden.adapters.substrates.process.slots import (
 )
 from fleetwarden.adapters.substrates.process.table import ProcessTable
 from fleetwarden.domain.fleet import Presence
-
-__all__ = ["Inventory", "SlotView", "family", "take"]
 
 _TAKEN_AWAY = (SlotState.STOPPING, SlotState.REMOVING)
 

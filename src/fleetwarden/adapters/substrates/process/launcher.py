@@ -4,8 +4,6 @@ It first writes a plan with the action's key, then spawns the process with that 
 After a crash at any point, the next plane finds either an unused plan or a process identified by its marker.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping
@@ -31,8 +29,6 @@ from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.releases import versions
-
-__all__ = ["Launched", "Launcher"]
 
 
 class Launched(msgspec.Struct, frozen=True):

@@ -3,8 +3,6 @@
 Rotation bounds each log but not their sum, and it needs free space for its copy. Trimming needs none.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import suppress
@@ -13,8 +11,6 @@ from pathlib import Path
 import structlog
 
 from fleetwarden.adapters.disk import disk_space
-
-__all__ = ["keep_reserve"]
 
 log = structlog.get_logger(__name__)
 TAIL_BYTES = 64 << 10  # kept of a current log, for `logs` and incidents

@@ -5,8 +5,6 @@ exits. The process never reopens the file, so rotation copies and truncates it. 
 truncation is lost; repeating the copy until it catches up reduces that gap to microseconds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -20,8 +18,6 @@ import structlog
 from fleetwarden.adapters.substrates.process.log_reserve import keep_reserve
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Logs", "log_name"]
 
 log = structlog.get_logger(__name__)
 _CATCH_UP_ROUNDS_MAX = 10

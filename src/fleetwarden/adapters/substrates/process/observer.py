@@ -6,8 +6,6 @@ files current.
 A service's `observed_at` is that of its oldest reading, since a probe may outlast an observation.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -39,8 +37,6 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.releases.revisions import declared
 from fleetwarden.domain.specs.rollout import START_FIRST
-
-__all__ = ["ProcessObserver"]
 
 
 class ProcessObserver:

@@ -4,16 +4,12 @@
 means that signals were sent but their effect was not observed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from fleetwarden.adapters.substrates.process.termination import Termination
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.errors import FleetError, NotCalled
 from fleetwarden.domain.identifiers import JsonValue
-
-__all__ = ["DEADLINE", "OutcomeBuilder"]
 
 DEADLINE = "deadline"  # code for a step skipped at the deadline
 

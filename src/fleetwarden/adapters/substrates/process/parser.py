@@ -5,8 +5,6 @@ would otherwise appear at start (an unknown placeholder) are reported here with 
 Whether the command exists is checked when it is started.
 """
 
-from __future__ import annotations
-
 import posixpath  # string operations only, no I/O
 import re
 from collections.abc import Callable
@@ -20,14 +18,6 @@ from fleetwarden.domain.fleet import EnvFileSource, HealthKind, ProcessSpec, Ups
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole, word
 from fleetwarden.domain.registry.substrates import read_host
-
-__all__ = [
-    "STOP_GRACE_S_MAX",
-    "VERSIONS_MAX",
-    "read_env_file",
-    "read_process",
-    "read_versions",
-]
 
 VERSIONS_MAX = 200
 VERSION_CHARACTERS_MAX = 128

@@ -1,13 +1,9 @@
 """The port of a new process. Replica N has the first port plus N, until a start-first rollout moves it."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from fleetwarden.adapters.substrates.process.inventory import Inventory
 from fleetwarden.domain.fleet import Service
-
-__all__ = ["port_for"]
 
 
 def port_for(service: Service, inventory: Inventory, index: int, *, spare: bool = False) -> int | None:

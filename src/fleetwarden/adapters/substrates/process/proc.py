@@ -5,8 +5,6 @@ Pids are reused, so a process is identified by its pid and its start time in clo
 without a slot file. A process that exits during a read is treated as absent.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time
@@ -18,9 +16,6 @@ import msgspec
 
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import name_problem
-
-__all__ = ["MARKER_VARIABLE", "Marked", "Marker", "ProcessId", "Stat", "age_s", "boot_id", "command_of", "listing",
-           "marker_of", "output_of", "own_line", "own_markers", "require_linux", "stat_of"]  # fmt: skip
 
 MARKER_VARIABLE = "FLEETWARDEN_INSTANCE"
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")

@@ -1,7 +1,5 @@
 """The substrate provider for local processes, and its checks for port conflicts."""
 
-from __future__ import annotations
-
 import resource
 from bisect import bisect_left, insort
 from collections.abc import Mapping, Sequence
@@ -15,8 +13,6 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.registry.substrates import InvalidService, ParseContext
 from fleetwarden.domain.specs.rollout import START_FIRST
 from fleetwarden.ports.substrates import Substrate, SubstrateContext
-
-__all__ = ["ProcessProvider"]
 
 
 class ProcessProvider:

@@ -1,7 +1,5 @@
 """Probes an instance, with the port and version that it was started with."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from fleetwarden.adapters.substrates.health import probes
@@ -10,8 +8,6 @@ from fleetwarden.adapters.substrates.process.slots import SlotRecord
 from fleetwarden.adapters.substrates.process.spawning import child_environment, fill, placeholder_values
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import HealthKind, ProcessSpec, Service
-
-__all__ = ["Prober"]
 
 
 class Prober:

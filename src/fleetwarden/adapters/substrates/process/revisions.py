@@ -3,8 +3,6 @@
 They stay in the data folder, readable only by the plane's user, because an environment may hold secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from os.path import realpath
 from pathlib import Path
@@ -28,21 +26,6 @@ from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.releases.differences import RevisionSettings, flattened
 from fleetwarden.domain.releases.revisions import applies_edits, declared, is_edited_in_place, to_run
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = [
-    "folders_for",
-    "for_slot",
-    "health_of",
-    "named_by",
-    "outdated_variables",
-    "remember",
-    "remember_folders",
-    "resolved",
-    "restore_points",
-    "revision_of",
-    "settings_of",
-    "stored_in",
-]
 
 KEPT = 10  # besides those that a slot has
 

@@ -4,8 +4,6 @@ A log outlives both an edit of a password and the plane. The digests let the nex
 that log, although nothing stores its text.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Collection, Iterable, Iterator
@@ -19,8 +17,6 @@ import structlog
 
 from fleetwarden._fsync import atomic_write
 from fleetwarden.domain.secret_search import exact_forms
-
-__all__ = ["SecretDigests"]
 
 log = structlog.get_logger(__name__)
 EARLIER_MAX = 2048  # digests of one service, besides those of its last start

@@ -1,7 +1,5 @@
 """The variables and secret files of a process service, so that their values can be masked in its output."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -22,8 +20,6 @@ from fleetwarden.domain.secret_values import (
     files_named_in,
     secret_values,
 )
-
-__all__ = ["ProcessSecrets"]
 
 CONTENTS_MAX = 128  # of one service's files
 

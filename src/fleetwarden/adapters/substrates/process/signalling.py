@@ -4,8 +4,6 @@ Before each signal, the process is pinned with a pidfd and its start time is che
 ancestors, and its own process group and session are never signalled.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -15,8 +13,6 @@ from typing import Protocol
 from fleetwarden._pidfd import pidfd_open, pidfd_send_signal
 from fleetwarden.adapters.substrates.process.proc import Stat, own_line, stat_of
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["PosixSignaller", "Signaller", "may_signal", "open_pidfd"]
 
 _PROCESS_GROUP = 1 << 2  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9 and later
 

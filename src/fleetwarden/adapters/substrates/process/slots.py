@@ -5,8 +5,6 @@ its action. Writes are atomic (temporary file, fsync, rename, folder fsync). An 
 never counts as a missing slot or a dead process, and never fails a pass.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl
@@ -26,19 +24,6 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.fleet import HealthCheck
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = [
-    "Emptied",
-    "EmptiedBy",
-    "LaunchSpec",
-    "Revisions",
-    "ServiceFiles",
-    "SlotFiles",
-    "SlotRecord",
-    "SlotState",
-    "StoredRevision",
-    "Unreadable",
-]
 
 _FORMAT = 1
 _EMPTIED = "emptied.json"

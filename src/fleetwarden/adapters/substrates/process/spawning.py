@@ -5,8 +5,6 @@ writes directly to its log. It inherits the plane's environment, minus the plane
 The spawner is a minimal interface so that tests can inject faults around it.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -23,18 +21,6 @@ from fleetwarden.adapters.substrates.placeholders import expand
 from fleetwarden.adapters.substrates.process.proc import MARKER_VARIABLE, Marker, command_of
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import ProcessSpec, Service
-
-__all__ = [
-    "PosixSpawner",
-    "SpawnOrder",
-    "Spawner",
-    "child_environment",
-    "fill",
-    "placeholder_values",
-    "port_holder",
-    "port_in_use",
-    "preflight",
-]
 
 # The plane's own settings and secrets, and what a service manager gave to the plane alone.
 _PRIVATE_PREFIXES = ("FLEET_", "FLEETWARDEN_", "ACTION_", "DEPLOY_WATCH_", "SCALING_")

@@ -3,8 +3,6 @@
 With start-first, the new process is its slot's spare until the commit. Otherwise it takes the slot at its start.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Sequence
 
@@ -27,8 +25,6 @@ from fleetwarden.domain.rollout_state import Halt, Rollout, Verb
 from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
 from fleetwarden.domain.specs.rollout import START_FIRST
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = ["ProcessStepper"]
 
 _DONE = Outcome(ok=True)
 

@@ -4,8 +4,6 @@ The spawner and signaller are injectable, so tests can crash the plane between a
 hook in the product.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -34,8 +32,6 @@ from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.evidence import LogQuery, RawLog
 from fleetwarden.ports.substrates import Usage
 from fleetwarden.ports.system import Clock
-
-__all__ = ["ProcessSubstrate"]
 
 
 class ProcessSubstrate:

@@ -4,8 +4,6 @@ It is derived from the slot files and /proc, so it survives a restart of the pla
 transient data: observed exits and spawns in progress. It never sends signals, even when closed.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Container, Iterable, Iterator
 from functools import partial
@@ -24,8 +22,6 @@ from fleetwarden.adapters.substrates.process.table import ProcessIndex, ProcessT
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import SECOND, name_problem
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Supervisor"]
 
 log = structlog.get_logger(__name__)
 _LISTING_AGE_S = 0.001  # per watched process, which keeps the time spent on listings independent of the fleet's size

@@ -5,8 +5,6 @@ each time its age has doubled. A lookup reads the current status of just the ser
 a session leader whose pidfd shows it to be alive.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import time
@@ -15,8 +13,6 @@ from threading import Lock
 
 from fleetwarden.adapters.substrates.process import proc
 from fleetwarden.adapters.substrates.process.proc import Marked, Marker, ProcessId, Stat
-
-__all__ = ["ProcessIndex", "ProcessTable"]
 
 _YOUNG_S = 1.0  # a process is read again at every refresh until it is this old
 

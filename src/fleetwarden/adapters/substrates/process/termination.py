@@ -5,8 +5,6 @@ only when all its processes are gone, including orphans. No signal is sent at or
 is sent early enough to observe its effect. Only processes proven to belong to the slot are signalled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from signal import SIGKILL, SIGTERM, Signals
 from threading import Event
@@ -18,8 +16,6 @@ from fleetwarden.adapters.substrates.process.proc import ProcessId, Stat, stat_o
 from fleetwarden.adapters.substrates.process.signalling import Signaller, may_signal
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.errors import FleetError, Refused
-
-__all__ = ["KILL_WAIT_S", "Termination", "Terminator"]
 
 KILL_WAIT_S = 3.0  # after SIGKILL only an uninterruptible system call keeps a process
 SPARE_GRACE_S = 10.0  # for a spare that an interrupted action has left

@@ -1,11 +1,7 @@
 """The time that an action on processes may take."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.process.termination import KILL_WAIT_S
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, ProcessSpec
-
-__all__ = ["DEADLINE_MAX_S", "LAUNCH_S", "SETTLE_S", "SLACK_S", "arrival_s", "stop_s"]
 
 DEADLINE_MAX_S = 600.0
 LAUNCH_S = 0.1  # time allowed per spawn; it takes a few milliseconds when idle

@@ -1,7 +1,5 @@
 """Keep a service's upstream file equal to its ready replicas, and have the proxy reload it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -15,8 +13,6 @@ from fleetwarden.adapters.substrates.process.slots import SlotState
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Mode, Service, Upstream
-
-__all__ = ["DRAIN_S", "Upstreams", "drain_s"]
 
 DRAIN_S = 2.0  # a reload command returns before the proxy has applied it
 RELOAD_S = 5.0

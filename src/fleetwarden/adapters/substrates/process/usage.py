@@ -1,7 +1,5 @@
 """Measure the CPU and memory use of local replicas, including their child processes."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -15,8 +13,6 @@ from fleetwarden.adapters.substrates.process.proc import ProcessId
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
-
-__all__ = ["ProcessUsage"]
 
 WINDOW_MIN_S = 1.0  # the kernel counts in ticks of 10 ms, so a shorter window is mostly noise
 WINDOW_MAX_S = 3600.0

@@ -1,7 +1,5 @@
 """Reads a person's login and groups from a token response, with userinfo for the claims that its ID token lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
@@ -15,7 +13,6 @@ from fleetwarden.domain.oidc import JOB_PREFIX, Claims, ProviderSpec, SignInRefu
 if TYPE_CHECKING:
     from fleetwarden.adapters.oidc.client import Client, Grant
 
-__all__ = ["GrantClaims"]
 
 LOGIN_MAX = 254
 GROUPS_SHOWN = 10

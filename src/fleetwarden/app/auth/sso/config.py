@@ -1,7 +1,5 @@
 """Reads `sso.yml`. Without a valid file nobody signs in, and stored tokens work as usual."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from importlib.util import find_spec
@@ -19,8 +17,6 @@ from fleetwarden.domain.oidc import JOB_PREFIX, Access, JobSpec, ProviderSpec, S
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import is_version_1, text
 from fleetwarden.domain.policy.approvers import read_teams
-
-__all__ = ["SSO", "SsoFile"]
 
 SSO = "sso.yml"
 _PROVIDER_TEXTS = ("client_id", "name", "groups_claim", "person_claim")

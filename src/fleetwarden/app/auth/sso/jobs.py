@@ -1,14 +1,10 @@
 """Authenticates a CI job by the OIDC token that its platform issued."""
 
-from __future__ import annotations
-
 import structlog
 
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.app.auth.sso.providers import Providers
 from fleetwarden.domain.oidc import JOB_PREFIX, InvalidToken, claim_values
-
-__all__ = ["authenticate_job"]
 
 log = structlog.get_logger(__name__)
 CLAIM_MAX = 300

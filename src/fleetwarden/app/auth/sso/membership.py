@@ -5,8 +5,6 @@ sign-in is in use or has votes on open approvals, and count for nothing after `V
 tokens may be single-use, so a plane claims a recheck in the store before it calls the provider.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from threading import Event
 
@@ -27,8 +25,6 @@ from fleetwarden.domain.policy.approvers import vote_problem
 from fleetwarden.ports.console import ConsoleSession, SignIn
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
-
-__all__ = ["RECHECK_S", "REFRESH_TOKEN", "VALID_S", "Membership"]
 
 log = structlog.get_logger(__name__)
 RECHECK_S = 60

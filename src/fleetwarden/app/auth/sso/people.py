@@ -4,13 +4,9 @@ The first sign-in binds the account's `sub` to its login (by default a verified 
 account that changes its address therefore stays the same voter, and one that takes over an address is refused.
 """
 
-from __future__ import annotations
-
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.oidc import ProviderSpec, SignInRefused, SsoDocument, fold
 from fleetwarden.ports.stores import Tx
-
-__all__ = ["bind", "linked_person", "person_of", "signed_in_as"]
 
 
 def bind(tx: Tx, config: SsoDocument, spec: ProviderSpec, subject: str, login: str) -> str:

@@ -3,8 +3,6 @@
 Encryption keys are derived from the client secret. Every plane therefore has them, and no backup does.
 """
 
-from __future__ import annotations
-
 import hmac
 from base64 import urlsafe_b64encode
 from contextlib import suppress
@@ -21,8 +19,6 @@ if TYPE_CHECKING:
 
     from fleetwarden.adapters.oidc.client import Client
     from fleetwarden.adapters.oidc.issuer import Issuer
-
-__all__ = ["Providers"]
 
 
 class Providers:

@@ -1,7 +1,5 @@
 """Single sign-on as a plane uses it. Provider calls that no request waits for run on a thread of their own."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 
@@ -21,8 +19,6 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
-
-__all__ = ["SingleSignOn"]
 
 log = structlog.get_logger(__name__)
 CLOSE_WAIT_S = 5.0

@@ -4,8 +4,6 @@ An attempt is kept in an encrypted cookie, not in the store. Anonymous requests 
 can serve the callback.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Mapping
@@ -23,8 +21,6 @@ from fleetwarden.domain.oidc import SIGN_IN_PREFIX, SignInRefused
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.console import ConsoleSession, SignIn
 from fleetwarden.ports.stores import Store, Tx
-
-__all__ = ["ATTEMPT_S", "CALLBACK", "Attempt", "SignInFlow"]
 
 CALLBACK = "/sso/callback"
 ATTEMPT_S = 900

@@ -3,8 +3,6 @@
 Passwords in URLs are never printed, and `--to @FILE` keeps them off the command line.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -18,7 +16,6 @@ from fleetwarden.presentation.labels import counted
 if TYPE_CHECKING:
     from fleetwarden.app.storage.operations import Storage
 
-__all__ = ["db"]
 
 db = typer.Typer(name="db", help="Back up, restore, migrate or move the store.", rich_markup_mode=None)
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="Backup file.")]
@@ -85,7 +82,7 @@ def _released(call: Call, reason: str) -> dict[str, Any]:
     if client is not None:
         return dict(client.ask("POST", "/epochs/release", body={"reason": reason}).body)
     from fleetwarden.app.auth.identity import local_admin
-    from fleetwarden.app.bootstrap import Offline
+    from fleetwarden.app.offline import Offline
 
     call.prepare_store(makes=False)
     offline = Offline(call.settings)

@@ -3,8 +3,6 @@
 Both read in pages, without a snapshot. Verification uses the standalone `fleetwarden.ledger_verifier`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -19,7 +17,6 @@ from fleetwarden.domain.errors import Conflict, Misconfigured
 if TYPE_CHECKING:
     from fleetwarden.cli.backend import Backend
 
-__all__ = ["ledger"]
 
 ledger = group("ledger", "verify", "Verify and export the audit log.")
 

@@ -1,13 +1,9 @@
 """`mcp`: serve the Model Context Protocol on standard input and output."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import Misconfigured
-
-__all__ = ["mcp"]
 
 
 @connected

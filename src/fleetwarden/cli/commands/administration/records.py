@@ -1,7 +1,5 @@
 """The `list` and `show` commands for each record type. They work with or without a running plane."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Annotated
 
@@ -12,8 +10,6 @@ from fleetwarden.cli.commands.safety.quarantine import add_clear
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
 from fleetwarden.cli.options import CursorOption, LimitOption, SinceOption, group
-
-__all__ = ["GROUPS"]
 
 _ABOUT = {
     "intents": "List scale intents, the history of autoscaling.",

@@ -3,8 +3,6 @@
 `--local` writes directly to the store, authorised by ownership of the data folder.
 """
 
-from __future__ import annotations
-
 import os
 from datetime import datetime
 from pathlib import Path
@@ -17,8 +15,6 @@ from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.presentation.times import ago, parsed, shown
-
-__all__ = ["tokens"]
 
 tokens = group("token", "list", "Manage API tokens.")
 

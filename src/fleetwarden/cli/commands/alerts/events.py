@@ -1,7 +1,5 @@
 """`events send` posts an alert through the same route as a monitoring system, and `events dismiss` ends alerts."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -10,8 +8,6 @@ import typer
 
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
-
-__all__ = ["add_commands"]
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 SHAPES: Final = ("alertmanager", "uptime-kuma", "grafana", "portainer", "generic")

@@ -1,7 +1,5 @@
 """`notify`: validate notify.yml locally, or send a test notification through the running plane."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 
@@ -9,8 +7,6 @@ import typer
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
-
-__all__ = ["notify"]
 
 notify = group("notify", "check", "Validate and test notification targets.")
 

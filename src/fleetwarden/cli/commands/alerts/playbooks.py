@@ -1,7 +1,5 @@
 """`playbooks`: list the running plane's playbooks, or validate a file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -11,8 +9,6 @@ from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import counted
-
-__all__ = ["playbooks"]
 
 playbooks = group("playbooks", "list", "List and validate alert playbooks.")
 

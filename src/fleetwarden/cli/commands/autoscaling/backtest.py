@@ -1,12 +1,8 @@
 """`backtest`: replay load from a CSV file or Prometheus against scaling blocks. Needs no plane."""
 
-from __future__ import annotations
-
 from fleetwarden.cli.commands.autoscaling import replay
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.domain.identifiers import SECOND
-
-__all__ = ["backtest"]
 
 
 @unconnected

@@ -1,7 +1,5 @@
 """`campaign`: run a simulated fleet through the real controllers, and verify the signed evidence."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -22,7 +20,6 @@ from fleetwarden.domain.errors import Conflict, Misconfigured
 if TYPE_CHECKING:
     from fleetwarden.lab.campaign.evidence import Evidence
 
-__all__ = ["campaign"]
 
 campaign = group("campaign", "run", "Test the plane at scale on a simulated fleet, and sign the evidence.")
 

@@ -1,15 +1,11 @@
 """`handover`: change which controller writes a service's replica count."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
 
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
-
-__all__ = ["handover"]
 
 
 @connected

@@ -1,7 +1,5 @@
 """`lab`: an autoscaling demonstration with a real plane and a fake clock, in a temporary folder."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 
@@ -9,8 +7,6 @@ import typer
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.presentation.times import spelled
-
-__all__ = ["lab"]
 
 
 @unconnected

@@ -1,7 +1,5 @@
 """The options and inputs that `backtest` and `tune` share: blocks, a recording and a report file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, tzinfo
@@ -23,32 +21,6 @@ if TYPE_CHECKING:
     from fleetwarden.domain.specs.scaling import ScalingBlock
     from fleetwarden.lab.recordings import Recording
 
-__all__ = [
-    "CompareOption",
-    "DateOrderOption",
-    "EndOption",
-    "EveryOption",
-    "PageOption",
-    "PrometheusOption",
-    "QueryOption",
-    "ReadyAfterOption",
-    "RecordedReplicasOption",
-    "RecordingOptions",
-    "ReplicasOption",
-    "ServiceArgument",
-    "SignalsOption",
-    "SpanOption",
-    "StartOption",
-    "StepOption",
-    "ZoneOption",
-    "aggregations_of",
-    "blocks_of",
-    "check_page",
-    "recording_of",
-    "signals_of",
-    "write_page",
-    "zone_of",
-]
 
 STEP_S = 15.0
 

@@ -1,7 +1,5 @@
 """`shadow report`: compare autoscaling recommendations with the counts that another controller set."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -9,8 +7,6 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
-
-__all__ = ["shadow"]
 
 shadow = typer.Typer(
     name="shadow",

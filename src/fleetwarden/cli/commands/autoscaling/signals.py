@@ -1,15 +1,11 @@
 """`signals`: query signals and push samples through the running plane."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
-
-__all__ = ["signals"]
 
 signals = group("signals", "check", "Check and push autoscaling metrics.")
 

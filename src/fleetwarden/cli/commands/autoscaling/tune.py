@@ -1,7 +1,5 @@
 """`tune`: find the cheapest scaling block for a recorded load. Needs no plane, and changes nothing."""
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING, Annotated
 
@@ -16,7 +14,6 @@ if TYPE_CHECKING:
     from fleetwarden.domain.specs.scaling import ScalingBlock
     from fleetwarden.lab.tuning.tuner import Tuning
 
-__all__ = ["tune"]
 
 READY_AFTER_S = 60.0
 

@@ -3,8 +3,6 @@
 Interrupting `--wait` does not withdraw the proposal.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import partial
@@ -17,8 +15,6 @@ from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import asked_for, status_word
-
-__all__ = ["SHORT", "action", "submit"]
 
 action = typer.Typer(
     name="action", help="Propose actions and report external ones.", no_args_is_help=True, rich_markup_mode=None

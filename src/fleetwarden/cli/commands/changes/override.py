@@ -1,7 +1,5 @@
 """`override`, `adopt` and `reassert`: change desired state and resolve drift. All need a running plane."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -9,8 +7,6 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration, group
-
-__all__ = ["adopt", "override", "reassert"]
 
 override = group("override", "list", "Override replicas or state.")
 

@@ -1,7 +1,5 @@
 """`rollout`: follow and steer a service's deploy, rollback or rolling restart."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from functools import partial
@@ -13,8 +11,6 @@ from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration
 from fleetwarden.presentation.times import shown
-
-__all__ = ["rollout"]
 
 rollout = typer.Typer(
     name="rollout", help="Follow, pause, promote or abort a rollout.", no_args_is_help=True, rich_markup_mode=None

@@ -1,7 +1,5 @@
 """`restart`, `start`, `stop`, `scale`, `deploy` and `rollback`: short forms of `action propose`."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Annotated
@@ -12,8 +10,6 @@ from fleetwarden.cli.commands.changes.action import SHORT, submit
 from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration
-
-__all__ = ["REASON", "BreakGlass", "Reason", "Wait", "deploy", "restart", "rollback", "scale", "start", "stop"]
 
 REASON = "requested from the command line"
 Reason = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]

@@ -1,7 +1,5 @@
 """`snapshots`: the stored copies of a service's data."""
 
-from __future__ import annotations
-
 import sys
 from threading import Event
 from typing import Annotated
@@ -17,8 +15,6 @@ from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.images import with_image_id
 from fleetwarden.presentation.snapshots import in_units, left_out_of, size_of, state_of, taken_before, time_of
-
-__all__ = ["snapshots"]
 
 snapshots = group("snapshots", "list", "List, take, read, restore or remove the copies of a service's data.")
 SnapshotArgument = Annotated[str, typer.Argument(metavar="ID", help="The snapshot, from the list.")]

@@ -1,7 +1,5 @@
 """`updates`: list, deploy, skip and pause the new images of the services that follow a registry."""
 
-from __future__ import annotations
-
 from threading import Event
 
 from fleetwarden.cli.client import quoted
@@ -11,8 +9,6 @@ from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import NotFound, Refused
-
-__all__ = ["updates"]
 
 CHECK_S = 60.0
 updates = group("updates", "list", "List, deploy, skip or pause the updates of services that follow a registry.")

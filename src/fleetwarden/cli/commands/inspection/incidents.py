@@ -1,7 +1,5 @@
 """`incidents`: list and show incidents, with or without a running plane."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -9,8 +7,6 @@ import typer
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
 from fleetwarden.cli.options import CursorOption, LimitOption, SinceOption, group
-
-__all__ = ["incidents"]
 
 incidents = group("incidents", "list", "List incidents, or show one with its next step and timeline.")
 

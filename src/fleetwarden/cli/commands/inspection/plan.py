@@ -1,7 +1,5 @@
 """`plan` and `history`: preview the next pass, and show a service's timeline."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -9,8 +7,6 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
-
-__all__ = ["history", "plan"]
 
 
 @connected

@@ -1,7 +1,5 @@
 """`status` and `explain`: read-only views of the running plane."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer
@@ -9,8 +7,6 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
-
-__all__ = ["ServiceArgument", "explain", "status"]
 
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
 

@@ -1,7 +1,5 @@
 """`versions` and `logs`: a service's version history and recent output."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated
 
@@ -10,8 +8,6 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import NotFound
-
-__all__ = ["logs", "versions"]
 
 
 @connected

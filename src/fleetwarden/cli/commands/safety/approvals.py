@@ -3,8 +3,6 @@
 Voting needs a running plane, which observes the service again before executing.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
@@ -18,7 +16,6 @@ from fleetwarden.domain.identifiers import parse_id, show_id
 if TYPE_CHECKING:
     from fleetwarden.app.responses import core
 
-__all__ = ["approvals"]
 
 EVERY = "any"
 approvals = group("approvals", "list", "List, grant and reject approvals.")

@@ -3,8 +3,6 @@
 Works directly on the store if no plane runs, so a fleet can be frozen before startup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
 
@@ -16,8 +14,6 @@ from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 from fleetwarden.domain.policy.freezes import same_scope
 from fleetwarden.presentation.labels import asked_for, freeze_words
 from fleetwarden.presentation.times import shown
-
-__all__ = ["freeze"]
 
 freeze = group("freeze", "status", "Block or resume actions.")
 

@@ -1,7 +1,5 @@
 """`policy check`: validate a policy file. `explain` and `test` are in `policy_test`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -18,7 +16,6 @@ from fleetwarden.presentation.labels import counted
 if TYPE_CHECKING:
     from fleetwarden.app.config.check import PolicyFindings
 
-__all__ = ["policy"]
 
 policy = typer.Typer(
     name="policy", help="Validate, explain and test the policy.", no_args_is_help=True, rich_markup_mode=None

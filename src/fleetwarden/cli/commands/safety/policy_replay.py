@@ -1,7 +1,5 @@
 """`policy replay`: stream the ledger's decisions through a candidate policy."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator
@@ -14,8 +12,6 @@ from fleetwarden.app.cursors import cursor_at
 from fleetwarden.cli.backend import Backend
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.identifiers import parse_id
-
-__all__ = ["replay"]
 
 PAGE = 500
 

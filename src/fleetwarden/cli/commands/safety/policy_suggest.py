@@ -1,14 +1,10 @@
 """`policy suggest`: propose rules from the ledger, as a patch."""
 
-from __future__ import annotations
-
 import sys
 
 import typer
 
 from fleetwarden.cli.context import Call
-
-__all__ = ["suggest"]
 
 STEPS = 1000
 KEPT_SHOWN = 20

@@ -3,8 +3,6 @@
 `explain` asks the running plane's gate. Without a plane, or for a hypothetical request, it evaluates the files.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Annotated, Any
@@ -19,8 +17,6 @@ from fleetwarden.cli.render.policy import Basis, show_explained, show_tried
 from fleetwarden.domain.actions import ACTUATED_KINDS
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.oidc import JOB_PREFIX
-
-__all__ = ["POLICY", "chosen", "explain", "try_cases"]
 
 POLICY = "policy.yml"
 FileOption = Annotated[

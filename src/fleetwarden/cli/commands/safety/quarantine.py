@@ -1,15 +1,11 @@
 """`quarantine clear`. The `list` and `show` commands are in `records`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
 
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
-
-__all__ = ["add_clear"]
 
 
 def add_clear(group: typer.Typer) -> None:

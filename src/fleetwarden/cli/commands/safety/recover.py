@@ -1,7 +1,5 @@
 """`recover`: list and manually settle actions with an unknown outcome."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -11,8 +9,6 @@ from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import asked_for, status_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
-
-__all__ = ["recover"]
 
 OUTCOMES = ("succeeded", "failed")
 recover = group("recover", "list", "Settle actions with an unknown outcome.")

@@ -1,7 +1,5 @@
 """`storm`: show and close the running plane's circuit breakers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any
 
@@ -10,8 +8,6 @@ import typer
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.presentation.times import shown
-
-__all__ = ["storm"]
 
 storm = group("storm", "status", "Show or close the circuit breaker for mass failures.")
 

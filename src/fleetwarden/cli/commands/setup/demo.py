@@ -1,7 +1,5 @@
 """`demo`: copy the example fleet to a folder and run it."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -16,8 +14,6 @@ from fleetwarden.cli.commands.setup.down import stop_services, without_a_plane
 from fleetwarden.cli.commands.setup.up import PortOption, run_plane
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import Misconfigured
-
-__all__ = ["demo"]
 
 MARKER = ".demo"
 

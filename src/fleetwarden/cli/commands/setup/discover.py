@@ -1,15 +1,11 @@
 """`discover`: print existing workloads as a registry.  It changes nothing and needs no plane."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated
 
 import typer
 
 from fleetwarden.cli.context import Call, unconnected
-
-__all__ = ["ContextOption", "EndpointOption", "NamespaceOption", "SelectorOption", "discover"]
 
 EndpointOption = Annotated[str | None, typer.Option(metavar="URL", help="Docker: the engine. Default: DOCKER_HOST.")]
 ContextOption = Annotated[str | None, typer.Option(metavar="NAME", help="Kubernetes: the kubeconfig context.")]

@@ -1,7 +1,5 @@
 """`docs`: print a reference, a how-to guide or an entry of "Why is it waiting?" from the package."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 
@@ -10,8 +8,6 @@ import typer
 import fleetwarden
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation import help_entries
-
-__all__ = ["docs"]
 
 
 def docs(

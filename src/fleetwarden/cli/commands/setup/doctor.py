@@ -1,7 +1,5 @@
 """`validate` checks the files. `doctor` also checks the store, the substrates and the running plane."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated, Any
@@ -11,8 +9,6 @@ import typer
 from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation.labels import counted
-
-__all__ = ["doctor", "validate"]
 
 SIGNS = {"ok": "✓", "warning": "!", "error": "✗"}
 TONES = {"ok": "good", "warning": "warn", "error": "bad"}

@@ -5,8 +5,6 @@ If no plane runs, a temporary one with the reconciler off stops the services.  A
 approval is reported and keeps running.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator, Mapping
@@ -27,7 +25,6 @@ if TYPE_CHECKING:
     from fleetwarden.app.storage.data_dir import RunningPlane
     from fleetwarden.ports.system import Clock
 
-__all__ = ["Ask", "down", "over_http", "stop_services", "without_a_plane"]
 
 STALLED_AFTER_S = 120.0  # without progress; longer than a stop's grace period
 ASK_EVERY_S = 0.5

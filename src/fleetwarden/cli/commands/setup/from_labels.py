@@ -1,7 +1,5 @@
 """`up --from`: generate the configuration, and say at the start what is managed and what is missing."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator
@@ -17,7 +15,6 @@ from fleetwarden.domain.identifiers import digest
 if TYPE_CHECKING:
     from fleetwarden.app.bootstrap import Plane
 
-__all__ = ["prepare", "report"]
 
 NOTES_MAX = 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")

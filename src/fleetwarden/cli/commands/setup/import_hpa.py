@@ -1,7 +1,5 @@
 """`import hpa`: print HorizontalPodAutoscalers and KEDA ScaledObjects as scaling blocks."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path
@@ -11,8 +9,6 @@ import typer
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.domain.errors import Misconfigured
-
-__all__ = ["importing"]
 
 importing = typer.Typer(name="import", no_args_is_help=True, rich_markup_mode=None)
 

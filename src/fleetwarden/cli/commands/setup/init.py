@@ -3,8 +3,6 @@
 It overwrites nothing: a file that exists already stops it before anything is written.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from importlib.resources import files
@@ -17,8 +15,6 @@ from fleetwarden.cli.commands.setup.discover import ContextOption, EndpointOptio
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.specs.follow import Track
-
-__all__ = ["init"]
 
 USUAL = Path("fleet")
 WRITTEN = (  # name, packaged file, description

@@ -1,7 +1,5 @@
 """`uninstall` and `retire`: remove what a plane has left on its engine, and its host from a shared store."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,8 +13,6 @@ from fleetwarden.presentation.labels import counted
 
 if TYPE_CHECKING:
     from fleetwarden.app.uninstall import Leftover
-
-__all__ = ["retire", "uninstall"]
 
 
 @unconnected

@@ -4,8 +4,6 @@ The port and store lock are acquired before anything acts. The first signal drai
 second exits immediately, which is safe because recovery does not depend on a clean shutdown.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import os
@@ -32,7 +30,6 @@ if TYPE_CHECKING:
     from fleetwarden.app.responses import core
     from fleetwarden.app.settings import Settings
 
-__all__ = ["PortOption", "run_plane", "up"]
 
 READY_WITHIN_S = 20.0  # for the screen only: what takes longer goes on becoming ready
 DRAIN_S = 30.0

@@ -4,8 +4,6 @@ A row is a service, and a pair is one of its signals. Tables are compiled once p
 `Seen` and reads `Verdicts`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -18,19 +16,6 @@ from numpy.typing import NDArray
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.specs.scaling import ScalingBlock
-
-__all__ = [
-    "BIG",
-    "BlockTable",
-    "Reason",
-    "Seen",
-    "Verdicts",
-    "Words",
-    "ceil_exact",
-    "compile_blocks",
-    "near_of",
-    "within_edges",
-]
 
 SNAP: Final = 0.999_999e-9  # rounding tolerance: just under one in the tenth significant digit
 BIG: Final = 2**31 - 1

@@ -4,14 +4,10 @@ They follow autoscaling/v2: a percent increase rounds up, and a decrease rounds 
 is exact: 10 percent of 100 is 10, where HPA's floating point gives 11.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.specs.scaling import Behavior, PolicyType, RatePolicy, Rules, ScalingBlock, Select
-
-__all__ = ["limited", "next_increase_s", "with_rates"]
 
 Changes = Sequence[tuple[float, int]]  # (age in seconds, delta)
 

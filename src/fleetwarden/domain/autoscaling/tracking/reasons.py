@@ -1,10 +1,6 @@
 """The reasons of target tracking, in a module that can be imported without numpy."""
 
-from __future__ import annotations
-
 from enum import IntEnum
-
-__all__ = ["Reason"]
 
 
 class Reason(IntEnum):

@@ -3,19 +3,16 @@
 This is a tick's evaluation for a single valid block, used by `recommend`, backtests and `explain`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from fleetwarden.domain.autoscaling.tracking.columns import Reason, Seen, Words, compile_blocks
+from fleetwarden.domain.autoscaling.tracking.columns import Seen, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.rates import with_rates
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Aggregation
 from fleetwarden.domain.specs.scaling import ScalingBlock
-
-__all__ = ["Recommendation", "recommendation_for"]
 
 _SIGNS = {"": 0, "up": 1, "down": -1}
 _WORDS = {sign: word for word, sign in _SIGNS.items()}

@@ -6,19 +6,16 @@ functions. The formula, reason order and streak are duplicated, so change them t
 the two on every feature.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final
 
-from fleetwarden.domain.autoscaling.tracking.columns import BIG, Reason, Words, compile_blocks, near_of
+from fleetwarden.domain.autoscaling.tracking.columns import BIG, Words, compile_blocks, near_of
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, NOTHING_HIGH, NOTHING_LOW, merge_old
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.specs.scaling import ScalingBlock
-
-__all__ = ["ScalarTracker", "TickInput"]
 
 _INF: Final = math.inf
 NEARLY: Final = 1e-8  # relative distance from an edge beyond which no snapping applies

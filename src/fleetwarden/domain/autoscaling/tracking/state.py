@@ -7,26 +7,12 @@ A total also falls when series are lost.  A sample with fewer series than before
 the lower number has lasted, or a scale-down explains it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
-
-__all__ = [
-    "BLIND_US",
-    "GRAIN",
-    "NOTHING_HIGH",
-    "NOTHING_LOW",
-    "SETTLE_US",
-    "Ints",
-    "SeriesWatch",
-    "TrackingState",
-    "merge_old",
-]
 
 SETTLE_US: Micros = 600 * SECOND  # how long a lower series count must last to become the baseline
 

@@ -10,8 +10,6 @@ order is recommendation, stabilization window, bounds, deadband, streak, step ca
 it, the order is HPA's: tolerance, windows, bounds, then the rate limits in `recommendation.with_rates`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np
@@ -22,17 +20,15 @@ from fleetwarden.domain.autoscaling.tracking.columns import (
     Bools,
     Floats,
     Ints,
-    Reason,
     Seen,
     Verdicts,
     Words,
     ceil_exact,
     within_edges,
 )
+from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.autoscaling.tracking.state import TrackingState
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = ["evaluate", "new_memory"]
 
 OPEN = 255  # no reason yet
 _KEEPS = np.zeros(256, np.bool_)  # by reason: whether it implies nothing about load

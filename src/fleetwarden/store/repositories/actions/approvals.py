@@ -5,8 +5,6 @@ or grant after expiry, and no grant without a quorum. While an approval's action
 the approval can only move to `closed`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
@@ -25,8 +23,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
-
-__all__ = ["StoredApprovals"]
 
 _A, _O, _V = schema.approvals, schema.outbox, schema.votes
 _ALL = sa.select(*_A.c)

@@ -4,8 +4,6 @@ A capture is written when its action is fenced and deleted after the retention p
 execution record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import sqlalchemy as sa
@@ -17,8 +15,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredCaptures"]
 
 _C = schema.captures
 _INSERT = Statement(write(_C).on_conflict_do_nothing().returning(*_C.c))

@@ -4,8 +4,6 @@ A row is written once and never changed, but for the links to the approval and t
 queries over these rows and the outbox and nothing else, so they hold across processes and restarts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -24,8 +22,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
-
-__all__ = ["StoredDecisions"]
 
 _D, _O = schema.decisions, schema.outbox
 _ALL = sa.select(*_D.c)

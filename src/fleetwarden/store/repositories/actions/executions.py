@@ -3,8 +3,6 @@
 The outbox is authoritative. A missing row is rebuilt from it and never causes another actuator call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
@@ -23,8 +21,6 @@ from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
 from fleetwarden.wording.outputs import with_output
-
-__all__ = ["StoredExecutions"]
 
 _E, _O = schema.executions, schema.outbox
 _ALL = sa.select(*_E.c)

@@ -7,8 +7,6 @@ So a successful start clears earlier restart failures, and so does a restart of 
 replica does not clear another's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import sqlalchemy as sa
@@ -18,8 +16,6 @@ from fleetwarden.domain.reconciliation.backoff import Streak
 from fleetwarden.store import schema
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Statement, each_of, param
-
-__all__ = ["failing"]
 
 
 def _is(column: sa.ColumnElement[str], value: str) -> sa.ColumnElement[bool]:

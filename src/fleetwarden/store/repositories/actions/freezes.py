@@ -4,8 +4,6 @@ A freeze ends when it is lifted or expires, by the store's clock. The caller hol
 that a freeze is effective once acknowledged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import sqlalchemy as sa
@@ -18,8 +16,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
-
-__all__ = ["StoredFreezes"]
 
 _F = schema.freezes
 _STANDING = _F.c.lifted_at.is_(None)

@@ -5,8 +5,6 @@ changed nothing. Commit 1 fences exactly the decided request: a different digest
 an approval starts only while that approval is granted and locked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -25,8 +23,6 @@ from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
 from fleetwarden.wording.outputs import worded
-
-__all__ = ["StoredOutbox"]
 
 _PREPARE_ATTEMPTS_MAX = 4  # the conflicting row may vanish between the insert and the re-read
 _FINISHES = (OutboxState.SUCCEEDED, OutboxState.FAILED, OutboxState.SIMULATED, OutboxState.RECOVERY_PENDING)

@@ -4,8 +4,6 @@ They are stored verbatim and all returned, including inactive ones. An unreadabl
 skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -18,8 +16,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredOverrides"]
 
 _P = schema.overrides
 

@@ -4,8 +4,6 @@ A filter that no index serves reads at most `ROWS_MAX` rows, and reports where i
 the same after a year as after a week. Times are assumed to rise with the seq, which a step of the clock can blur.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache
@@ -18,8 +16,6 @@ from fleetwarden.ports.activity import Scanned, Selection, Table
 from fleetwarden.store import schema
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Statement, each_of, param
-
-__all__ = ["StoredActivity"]
 
 ROWS_MAX = 5000
 _REQUEST = "request"

@@ -4,8 +4,6 @@ The digest is computed here, not supplied, so it always matches the content. A l
 an earlier version of the same name, so that an edit costs about its own size.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -19,8 +17,6 @@ from fleetwarden.store.repositories.audit.text_deltas import applied, delta_of
 from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["TEXT_BYTES_MAX", "StoredTexts"]
 
 TEXT_BYTES_MAX = 64 * 1024 * 1024  # above the size limit of any configuration file
 DELTA_MAX = 2000  # characters; a text of this size or less is stored whole

@@ -1,7 +1,5 @@
 """The journal: notices, and who changed what.  Append-only."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -18,8 +16,6 @@ from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
 from fleetwarden.wording.sentences import say, sentence_of, summary_of
-
-__all__ = ["StoredJournal"]
 
 _J = schema.journal
 _GIVEN = [column.name for column in _J.c if column.name not in ("seq", "xact")]

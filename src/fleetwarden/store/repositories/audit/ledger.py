@@ -5,8 +5,6 @@ approval's status, an action's start) are entered as separate events. An entry i
 which sealing assigns once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -20,8 +18,6 @@ from fleetwarden.store import schema
 from fleetwarden.store.sql import columns, feed
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Row, Statement, param, write
-
-__all__ = ["CHANGING", "SEALED", "StoredLedger", "enter", "enter_event", "enter_events", "seal_of"]
 
 _L, _EVENTS, _SEALS = schema.ledger, schema.ledger_events, schema.seals
 _APPROVALS, _VOTES = schema.approvals, schema.votes

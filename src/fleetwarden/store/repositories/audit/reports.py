@@ -1,7 +1,5 @@
 """Reports of passes: what was done, refused or left alone, and why.  Append-only."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -14,8 +12,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
-
-__all__ = ["StoredReports"]
 
 _R = schema.reports
 _INSERT = Statement(write(_R).returning(*_R.c))

@@ -5,8 +5,6 @@ each service stays, as do the histories that rollbacks read and everything behin
 each table's newest row, because SQLite would otherwise reuse its id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any
@@ -21,8 +19,6 @@ from fleetwarden.store.repositories.audit.ledger import CHANGING, seal_of
 from fleetwarden.store.repositories.runtime.metadata import PUT_FACT, StoredFacts
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Statement, each_of, one_of, param
-
-__all__ = ["HISTORY_KEPT", "StoredRetention"]
 
 type Condition = sa.ColumnElement[bool]
 HISTORY_KEPT = 200  # versions and watch verdicts per service: as many as any controller reads

@@ -3,15 +3,11 @@
 A delta is a JSON list of parts. `[start, end]` copies these characters of the base, and a string is new text.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from itertools import accumulate
 
 import msgspec
-
-__all__ = ["applied", "delta_of"]
 
 _Part = tuple[int, int] | str
 _TOKEN = re.compile(r"[^\n,]*[\n,]|[^\n,]+")  # lines, and the items of a file that is one line of JSON

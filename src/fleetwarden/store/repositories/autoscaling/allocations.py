@@ -1,7 +1,5 @@
 """Pool allocations of elastic units, one row per service."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -12,8 +10,6 @@ from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.filters import Narrowable
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Statement, write
-
-__all__ = ["StoredAllocations"]
 
 _A = schema.allocations
 

@@ -1,7 +1,5 @@
 """The start of each service's cooldown: its last real scaling, or a later restore, which may have lost one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -10,8 +8,6 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.store import schema
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Statement, each_of
-
-__all__ = ["StoredCooldowns"]
 
 _E = schema.executions
 

@@ -4,8 +4,6 @@ A unique index lets only the first writer insert a service's next revision. Only
 afterwards, and every transition is recorded in the ledger.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -25,8 +23,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
-
-__all__ = ["StoredIntents"]
 
 _I, _O = store_schema.intents, schema.outbox
 _ALL = sa.select(*_I.c)

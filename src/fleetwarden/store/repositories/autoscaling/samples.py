@@ -1,7 +1,5 @@
 """Pushed samples: the newest of each, and a high-water mark for every source that numbers its samples."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -13,8 +11,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, each_of, param, write
-
-__all__ = ["StoredPushed"]
 
 _P, _M = schema.pushed_samples, schema.signal_marks
 

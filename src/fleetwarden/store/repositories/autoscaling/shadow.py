@@ -3,8 +3,6 @@
 A service's number is the next one in its own rows, so that what is too many is one walk along the primary key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -19,8 +17,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredShadows"]
 
 _TRIM_EVERY = 64  # runs: how often the oldest are looked for
 

@@ -1,7 +1,5 @@
 """Autoscaler status, one row per service."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -13,8 +11,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, each_of, param, write
-
-__all__ = ["StoredAutoscaleRows"]
 
 _R = schema.autoscale_rows
 

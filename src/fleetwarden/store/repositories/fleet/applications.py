@@ -1,7 +1,5 @@
 """The records of applications' releases, one document each."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import msgspec
@@ -13,8 +11,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredApplicationReleases"]
 
 _A = schema.application_releases
 

@@ -1,7 +1,5 @@
 """Concerns, one document each."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -14,8 +12,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredConcerns"]
 
 _C = schema.concerns
 _ROWS = sa.select(_C.c.name, _C.c.document)

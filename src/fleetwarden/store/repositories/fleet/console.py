@@ -1,7 +1,5 @@
 """Browser sessions and chart segments."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -14,8 +12,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredChartSegments", "StoredConsoleSessions"]
 
 _S, _C = schema.console_sessions, schema.chart_segments
 _THIS = _S.c.digest == param("of", str)

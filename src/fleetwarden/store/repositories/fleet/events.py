@@ -4,8 +4,6 @@ A batch takes four statements: read alert state, insert events, enqueue work, wr
 `domain.events.correlation` classifies the events in arrival order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -25,8 +23,6 @@ from fleetwarden.store.sql.bulk import insert_rows, packed
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param
-
-__all__ = ["StoredEvents"]
 
 TRIAGE_ATTEMPTS_MAX: Final = 8
 BEGINNINGS_READ: Final = 200

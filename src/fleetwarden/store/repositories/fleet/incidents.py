@@ -1,7 +1,5 @@
 """The faults of services and the incidents, one document each."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
@@ -17,8 +15,6 @@ from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.filters import Narrowable
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
-
-__all__ = ["StoredFaults", "StoredIncidents"]
 
 _F, _I, _B = schema.service_faults, schema.incidents, schema.blocked_services
 _THESE = _F.c.service.in_(sa.select(each_of("services").c.value))

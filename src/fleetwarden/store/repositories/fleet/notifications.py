@@ -4,8 +4,6 @@ A claim is a compare-and-swap on state and attempts, so only one plane sends eve
 unfinished claim expires and the message is sent again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -21,8 +19,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, each_of, one_of, param, write
-
-__all__ = ["StoredBlockedServices", "StoredDeliveries"]
 
 _D, _B = schema.deliveries, schema.blocked_services
 _ALL = sa.select(*_D.c)

@@ -4,8 +4,6 @@ A row is inactive once it expires by the store's clock, even before the expiry i
 read, because skipping an override would revert it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -29,8 +27,6 @@ from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.filters import Narrowable
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, one_of, param, write
-
-__all__ = ["StoredBaselines", "StoredForeignChanges", "StoredServiceOverrides"]
 
 _O = schema.service_overrides
 _C = schema.foreign_changes

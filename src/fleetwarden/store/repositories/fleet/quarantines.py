@@ -1,7 +1,5 @@
 """Quarantines: one active row per service version that failed its watch. Cleared rows are kept."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import sqlalchemy as sa
@@ -17,8 +15,6 @@ from fleetwarden.store.sql.columns import prose, text
 from fleetwarden.store.sql.filters import Narrowable
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
-
-__all__ = ["StoredQuarantines"]
 
 _Q = schema.quarantines
 _ACTIVE = _Q.c.cleared_at.is_(None)

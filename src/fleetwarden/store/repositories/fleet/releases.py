@@ -1,7 +1,5 @@
 """Release histories, one bounded document per service. Its row is the lock for a change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import msgspec
@@ -14,8 +12,6 @@ from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.filters import Narrowable
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredReleases"]
 
 _R = schema.service_releases
 

@@ -1,7 +1,5 @@
 """Followed image repositories, the update state of services and their holds, one document each."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
@@ -14,8 +12,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredUpdates"]
 
 _R, _U, _H = schema.image_repositories, schema.service_updates, schema.update_holds
 _HOLD_KEY = ("service", "cause", "subject")

@@ -1,7 +1,5 @@
 """The versions that services ran: append-only facts, one row for each action that chose a version."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -13,8 +11,6 @@ from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.filters import Narrowable
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredVersions"]
 
 _V = schema.ran_versions
 _INSERT = Statement(write(_V).on_conflict_do_nothing().returning(_V.c.seq))

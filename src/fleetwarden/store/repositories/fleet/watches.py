@@ -4,8 +4,6 @@ Most probes repeat the previous result and are counted for many watches in one s
 end of a watch needs its own write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -22,8 +20,6 @@ from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, param, write
 from fleetwarden.wording.sentences import say
-
-__all__ = ["StoredWatches"]
 
 _W = schema.deploy_watches
 _RUNS = _W.c.status == sa.literal_column("'running'")

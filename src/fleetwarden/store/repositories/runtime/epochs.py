@@ -4,8 +4,6 @@ An id issued in lost history (an action id in an operator's notes, a work item h
 reused. On PostgreSQL the import advances the sequences. On SQLite every insert consults the floor written here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import sqlalchemy as sa
@@ -19,8 +17,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["ARRIVING", "MOVED", "StoredEpochs"]
 
 _E, _N, _O = schema.epochs, schema.number_floors, schema.outbox
 _FREEZES, _FACTS = schema.freezes, schema.facts

@@ -4,8 +4,6 @@ Only changed observations are written; the host's timestamp refreshes the rest. 
 is ignored, so a plane resuming from a pause cannot overwrite newer data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -20,8 +18,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredHosts", "StoredPlacements"]
 
 _P, _H, _S = schema.placements, schema.hosts, schema.host_sightings
 

@@ -4,8 +4,6 @@ A writer checks its fence in the same transaction with the row locked, so a take
 or is visible to it. An unlocked read would let both commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 
@@ -21,8 +19,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, each_of, param, write
-
-__all__ = ["StoredLeases"]
 
 _L = schema.leases
 _NOBODY: sa.ColumnElement[str] = sa.literal_column("''")

@@ -3,8 +3,6 @@
 Keys starting with `store.` are reserved (for example the latest ledger time on SQLite) and callers cannot write them.
 """
 
-from __future__ import annotations
-
 import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Refused
@@ -14,8 +12,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["NEWEST_TIME", "OWN_PREFIX", "PUT_FACT", "StoredFacts"]
 
 OWN_PREFIX = "store."
 NEWEST_TIME = "store.newest_time"

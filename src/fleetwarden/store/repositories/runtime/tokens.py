@@ -4,8 +4,6 @@ A token is live until it is revoked or expires.  Among live ones a name is uniqu
 when a new one asks for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec
@@ -19,8 +17,6 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Row, Statement, param, write
-
-__all__ = ["StoredTokens"]
 
 _T = schema.tokens
 _COLUMNS = [column for column in _T.c if column.name != "live_name"]

@@ -4,8 +4,6 @@ A claim increments the row's fencing token, which every later update must presen
 drop the item. `due_at` is when a row can next be claimed, so claiming is a single index scan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -21,8 +19,6 @@ from fleetwarden.store.sql.bulk import insert_rows, packed
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, one_of, param, write
-
-__all__ = ["StoredWork", "enqueue_many"]
 
 _ENQUEUE_ATTEMPTS_MAX = 4  # the open row may finish between the insert and the re-read
 

@@ -1,7 +1,5 @@
 """The addresses of the console's pages. Messages link to them, so an address stays when its page changes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fastapi import APIRouter, Request, Response
@@ -22,8 +20,6 @@ from fleetwarden.web.console.pages import (
     updates,
 )
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["answer_to_unknown_address", "router"]
 
 _PAGES: Sequence[tuple[str, str, str, Reader]] = (  # the address, its place in the navigation, its template and reader
     ("/", "/", "fleet.html", fleet.overview),

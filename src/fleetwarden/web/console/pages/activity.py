@@ -1,7 +1,5 @@
 """Activity: the timeline of the fleet or of one service, and the page of each record."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import date, datetime, time, timedelta
 from typing import Any
@@ -16,8 +14,6 @@ from fleetwarden.web.console.components import Choice
 from fleetwarden.web.console.pages.heading import heading
 from fleetwarden.web.console.prose import RECORD_TOPICS
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["KINDS", "of_service", "record", "timeline"]
 
 KINDS = (
     Choice("", "Everything"),

@@ -1,7 +1,5 @@
 """A stored copy of a service's data: its facts, its files and its download."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 from typing import Any
@@ -16,8 +14,6 @@ from fleetwarden.web.console.components import Button, preview_button
 from fleetwarden.web.console.frame import attachment
 from fleetwarden.web.console.pages.heading import heading, may_act
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["copy", "download", "download_button", "page_of", "restore_button"]
 
 Item = Mapping[str, Any]
 

@@ -1,7 +1,5 @@
 """The Fleet page: what needs a person, and then one line for each service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -15,8 +13,6 @@ from fleetwarden.web.console.inbox import Inbox
 from fleetwarden.web.console.pages.heading import actions_of
 from fleetwarden.web.console.states import condition
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["overview"]
 
 SERVICES_SHOWN = 50
 CARDS_SHOWN = 4

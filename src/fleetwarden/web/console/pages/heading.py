@@ -1,7 +1,5 @@
 """What a service's row and the tabs of its page share: its state, and the actions that can work on it now."""
 
-from __future__ import annotations
-
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Mode
@@ -9,8 +7,6 @@ from fleetwarden.presentation.labels import state_of
 from fleetwarden.web.console.components import Button, address, preview_button
 from fleetwarden.web.console.states import condition
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["actions_of", "heading", "may_act"]
 
 
 def may_act(visit: Visit, service: core.Service) -> bool:

@@ -1,7 +1,5 @@
 """The Inbox: everything that waits for a person, the pending approvals, and the incidents."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
@@ -16,8 +14,6 @@ from fleetwarden.web.console.frame import attachment
 from fleetwarden.web.console.inbox import Inbox, outages_first
 from fleetwarden.web.console.steps import Steps
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["approvals", "incident", "incident_as_markdown", "incidents", "waiting"]
 
 SHOWN = 25
 MERGES_MAX = 10

@@ -1,7 +1,5 @@
 """A service's logs: a window that follows them, a search, and a download."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
@@ -17,8 +15,6 @@ from fleetwarden.web.console.frame import attachment
 from fleetwarden.web.console.log_lines import html_of
 from fleetwarden.web.console.pages.heading import heading
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["download", "window"]
 
 LINES_SHOWN = 300  # of all replicas together, while the page follows them
 MATCHES_SHOWN = 2000

@@ -1,7 +1,5 @@
 """The manual's entries on why something waits, since a plane may have no other copy of the manual within reach."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 
@@ -11,8 +9,6 @@ from markupsafe import Markup
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.presentation.help_entries import entries
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["contents", "entry"]
 
 _LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)[^)]*\)")
 

@@ -1,7 +1,5 @@
 """Policy: a question box that asks the live gate, the freezes, the budgets, and the rules in sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
@@ -19,8 +17,6 @@ from fleetwarden.web.console.requests import DURATIONS
 from fleetwarden.web.console.rules import budget_in_words, budgets_left, defaults_in_words, rule_in_words
 from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Values, Visit, missing_role
-
-__all__ = ["freezes", "of_service", "rules"]
 
 Item = Mapping[str, Any]
 RULES_SHOWN = 100

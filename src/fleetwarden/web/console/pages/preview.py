@@ -1,7 +1,5 @@
 """The preview of an action: its choices, its impact and policy's verdict, and the one button that confirms it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -20,8 +18,6 @@ from fleetwarden.web.console.components import USUAL_REASON, Badge, Choice
 from fleetwarden.web.console.requests import DURATIONS, Action, action_of
 from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Values, Visit, missing_role
-
-__all__ = ["preview"]
 
 Item = Mapping[str, Any]
 _CARRIED = ("kind", "target", "replica", "update", "snapshot", "definition", "incident", "break_glass")

@@ -1,7 +1,5 @@
 """A service's overview: what needs a person, what holds it, its versions with their data, its load and replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -21,8 +19,6 @@ from fleetwarden.web.console.pages import copies, updates
 from fleetwarden.web.console.pages.heading import heading, may_act
 from fleetwarden.web.console.steps import Steps, rollout_button
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["overview"]
 
 Item = Mapping[str, Any]
 CARDS_SHOWN = 10

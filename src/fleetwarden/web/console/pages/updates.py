@@ -1,7 +1,5 @@
 """The Updates page: releases in progress, available updates, and the past by day, one line for each application."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -22,8 +20,6 @@ from fleetwarden.web.console import cards, formatting
 from fleetwarden.web.console.components import Badge, Button, Card, preview_button
 from fleetwarden.web.console.steps import rollout_button
 from fleetwarden.web.console.visit import Values, Visit
-
-__all__ = ["board", "cards_of_service", "pause_button", "progress_card"]
 
 Item = Mapping[str, Any]
 SHOWN = 20  # of each list, until the person asks for more

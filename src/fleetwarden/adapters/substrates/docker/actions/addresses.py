@@ -5,8 +5,6 @@ Docker assigns the lowest free one instead, so placeholder containers occupy the
 run `sleep` and remove themselves, also if the plane dies. A failure here never fails the action.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -21,18 +19,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollout_state import Rollout
-
-__all__ = [
-    "STOPPED",
-    "assigned",
-    "before_stop",
-    "cached_by",
-    "dependants",
-    "inherited",
-    "released",
-    "reserved",
-    "to_keep",
-]
 
 STOPPED = "addresses"  # in a rollout's evidence
 PLACEHOLDERS_MAX = 8  # for one network; each delays the start

@@ -1,14 +1,10 @@
 """The slow calls of a rollout, such as a pull or a stop, each on a thread that no other action waits for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from threading import Lock, Thread
 
 from fleetwarden.domain.errors import NotCalled, Refused
-
-__all__ = ["Background"]
 
 QUICK_S = 0.3  # long enough for the engine to reject a call
 KEPT = 1_000

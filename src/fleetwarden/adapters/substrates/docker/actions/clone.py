@@ -1,7 +1,5 @@
 """Derive the request that creates a replacement or another replica from a container's inspection.  No I/O."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
@@ -19,8 +17,6 @@ from fleetwarden.adapters.substrates.docker.workloads.image_defaults import (
     defaults_of,
 )
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
-
-__all__ = ["anonymous_volumes", "as_earlier", "changed", "replacement", "sibling", "with_image", "with_successors"]
 
 _FORMER_IDS_MAX = 100
 

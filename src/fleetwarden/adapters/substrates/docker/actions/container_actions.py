@@ -4,8 +4,6 @@ The engine has no conditional writes for containers, so each is inspected again 
 id.  One that was stopped, paused, recreated or restarted since the authorising observation is not touched.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count, islice
 from threading import Event
@@ -18,8 +16,6 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
-
-__all__ = ["ContainerActions"]
 
 
 class ContainerActions:

@@ -4,8 +4,6 @@ An update is pulled by its digest. Its tag moves on the engine once every replic
 rollback, so that `docker compose up` keeps what runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
@@ -15,15 +13,13 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker.actions.images import local_id, platform_of, proves_pull, registry_digests
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.workloads.configuration import definition, image_in
+from fleetwarden.adapters.substrates.docker.workloads.configuration import definition
 from fleetwarden.adapters.substrates.docker.workloads.container import environment_of, wall_micros
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
 from fleetwarden.domain.image_versions import own_labels
-from fleetwarden.domain.images import RunningImage, architecture, digest_in, parse_reference, unpinned
-from fleetwarden.ports.substrates import ImageChange
-
-__all__ = ["image_of_containers", "image_of_swarm", "old_image_removals", "tag_move"]
+from fleetwarden.domain.images import RunningImage, architecture, digest_in, image_in, parse_reference, unpinned
+from fleetwarden.ports.updates import ImageChange
 
 REMOVE_S = 60.0
 

@@ -1,7 +1,5 @@
 """Checks that refuse an action before it changes anything.  Each raises Refused."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Sequence
@@ -20,20 +18,10 @@ from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.images import same_tag, unpinned
+from fleetwarden.domain.images import image_in, same_tag, unpinned
 from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.steps import is_rolling
-
-__all__ = [
-    "check_containers",
-    "check_evidence",
-    "check_other_healer",
-    "check_scalable",
-    "check_swarm",
-    "configuration_difference",
-    "removed_part",
-]
 
 _NOT_HEALED = "healing is off for it (the label fleetwarden.heal=true turns it on)"
 
@@ -62,7 +50,7 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         if container.auto_remove and kind not in (Kind.RESTART, Kind.START):
             raise Refused(f"{replica.name} was run with --rm, so stopping it would delete it", code="unsupported")
     clones = kind in ROLLOUTS or int(request.params.get("replicas", 0)) > len(replicas)
-    running = {configuration.image_in(each.container.revision.definition) for each in replicas}
+    running = {image_in(each.container.revision.definition) for each in replicas}
     grows = 0 < len(replicas) < int(request.params.get("replicas", 0))
     if grows and running <= endpoint.pruned.get(spec.selector, set()):
         reason = f"the engine no longer has the image of {replicas[0].name}, as after a rebuild of its tag"
@@ -121,10 +109,10 @@ def _check_replaceable(
     if replaces and (tie := _tied_to(spec, replicas, endpoint)):
         raise Refused(f"{tie} {replicas[0].name}; {_by_hand(request, first)}", code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
-        image = configuration.image_in(wanted.definition)
+        image = image_in(wanted.definition)
         if image in endpoint.pruned.get(spec.selector, ()) and not endpoint.state.source(image):
             raise images.removed(image, wanted.version)
-        same = all(configuration.image_in(wanted.definition) in each.container.image_id for each in replicas)
+        same = all(image_in(wanted.definition) in each.container.image_id for each in replicas)
         settled = all(each.container.version == wanted.version and each.leftover is None for each in replicas)
         other = next((each.container for each in replicas if not each.container.revision.matches(wanted)), None)
         if same and settled and other is not None and endpoint.served.get(spec.selector, wanted) is None:

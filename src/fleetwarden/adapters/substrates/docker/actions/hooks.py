@@ -1,7 +1,5 @@
 """Run the hooks or the health check of a Compose service in one of its containers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from threading import Event
@@ -12,8 +10,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.redaction import redact_error
 from fleetwarden.domain.releases.versions import BACKUP_FAILED
-
-__all__ = ["HOOK_S", "passes_check", "post_start", "pre_stop"]
 
 HOOK_S = 120.0  # for the hooks of one kind; a container that fails its health check gets its stop timeout
 POLL_S = 0.1

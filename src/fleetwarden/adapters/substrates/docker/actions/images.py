@@ -1,7 +1,5 @@
 """Resolve the image of a deploy or rollback before anything is stopped."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence
@@ -19,30 +17,8 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.images import digest_in, parse_reference
+from fleetwarden.domain.images import digest_in, image_in, parse_reference
 from fleetwarden.wording.sentences import say
-
-__all__ = [
-    "compose_label",
-    "container_image",
-    "defaults",
-    "deployable",
-    "is_moving",
-    "keep",
-    "local_id",
-    "missing",
-    "pinned_platform",
-    "platform_of",
-    "proves_pull",
-    "pruned",
-    "pull",
-    "record_defaults",
-    "record_source",
-    "recorded",
-    "registry_digests",
-    "removed",
-    "swarm_image",
-]
 
 _PLATFORM = ("os", "architecture", "variant")
 
@@ -109,7 +85,7 @@ def deployable(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]
 def container_image(operation: Operation, pinned: str = "") -> str:
     """The id of the image that a definition names, or else the request's version. "" if that has to be pulled."""
     if named := pinned or operation.revision.definition:
-        return _present(operation, configuration.image_in(named))
+        return _present(operation, image_in(named))
     if operation.call.request.kind == Kind.ROLLBACK:
         return _present(operation, recorded(operation.endpoint, operation.spec.selector, operation.version))
     running = operation.endpoint.last[operation.spec.selector][0].container
@@ -196,13 +172,13 @@ def _wanted(operation: Operation) -> str:
     """The short id of the image that a request is bound to, or "" if its version decides."""
     last = operation.endpoint.state.image(operation.spec.selector, operation.version)
     rollback = operation.call.request.kind == Kind.ROLLBACK
-    return configuration.image_in(operation.revision.definition or (configuration.definition(last) if rollback else ""))
+    return image_in(operation.revision.definition or (configuration.definition(last) if rollback else ""))
 
 
 def record_source(endpoint: Endpoint, selector: str) -> None:
     """Note the digest of the stable revision's image, so that a rollback can pull it after a prune."""
     for stable in endpoint.state.revisions(selector)[:1]:
-        if endpoint.state.source(image := configuration.image_in(stable.definition)) is not None:
+        if endpoint.state.source(image := image_in(stable.definition)) is not None:
             return
         try:
             body = endpoint.engine.find(f"/images/{image}/json") or {}
@@ -244,7 +220,7 @@ def is_moving(operation: Operation) -> bool:
 
 def keep(endpoint: Endpoint, service: Service, *, recheck: bool = False) -> None:
     """Tag the images that a rollback of these containers may need."""
-    endpoint.kept_images.keep(service, lambda revision: configuration.image_in(revision.definition), recheck=recheck)
+    endpoint.kept_images.keep(service, lambda revision: image_in(revision.definition), recheck=recheck)
 
 
 def swarm_image(operation: Operation) -> str:
@@ -282,12 +258,12 @@ def removed(image: str, version: str, detail: str = "") -> Refused:
 
 def pruned(endpoint: Endpoint, selector: str, replicas: Sequence[Replica]) -> set[str]:
     """The short ids of the running images and the latest rollback targets that are no longer on the engine."""
-    served = {configuration.image_in(revision.definition) for revision in endpoint.state.revisions(selector)[:2]}
-    running = {configuration.image_in(each.container.revision.definition) for each in replicas}
+    served = {image_in(revision.definition) for revision in endpoint.state.revisions(selector)[:2]}
+    running = {image_in(each.container.revision.definition) for each in replicas}
     # The list names a container's image by its reference for as long as that still resolves to it.
     listed = {entry.id: entry.image for entry in endpoint.listed}
     named = (each.container for each in replicas if listed.get(each.container.id) == each.container.version)
-    present = {configuration.image_in(container.revision.definition) for container in named}
+    present = {image_in(container.revision.definition) for container in named}
     with suppress(EngineError):  # a proxy may hide images
         return {image for image in (served | running) - present if not local_id(endpoint.engine, image)}
     return set()

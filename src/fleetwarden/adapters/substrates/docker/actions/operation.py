@@ -1,7 +1,5 @@
 """One action in progress: its deadline, its writes to the engine, and the steps that it has completed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 
@@ -18,8 +16,6 @@ from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = ["NoResponse", "Operation"]
 
 LAST_WRITE_S = 5.0  # the time that a write may take beyond the deadline
 

@@ -1,13 +1,9 @@
 """Whether a rollout starts a new container before it stops the old one. No I/O."""
 
-from __future__ import annotations
-
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.specs.rollout import START_FIRST
-
-__all__ = ["starts_first", "wants_start_first", "why_no_second_copy"]
 
 
 def wants_start_first(service: Service, declared: Declared | None) -> bool:

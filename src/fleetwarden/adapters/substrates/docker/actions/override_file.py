@@ -1,7 +1,5 @@
 """A Compose override file that names the images which the plane has deployed, so that `compose up` keeps them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from threading import Lock
@@ -9,8 +7,6 @@ from threading import Lock
 import yaml
 
 from fleetwarden._fsync import atomic_write
-
-__all__ = ["record_images"]
 
 HEADER = "# Written by fleetwarden: the images that it has deployed. Edits are overwritten.\n"
 _LOCK = Lock()  # the services of a project share one file

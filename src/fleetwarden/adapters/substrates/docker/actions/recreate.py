@@ -4,8 +4,6 @@ The new container names the old one in a label.  While both exist, `resolve` can
 Each function skips the writes whose effect it finds.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
@@ -34,21 +32,6 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.releases.versions import SIDE_EFFECT
-
-__all__ = [
-    "add_replica",
-    "admit",
-    "complete",
-    "create_replacement",
-    "image_for_file",
-    "note_takeover",
-    "reinstate",
-    "rename",
-    "resolve",
-    "revert",
-    "set_restart_policy",
-    "start",
-]
 
 
 def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}, *, beside: bool = False) -> None:

@@ -1,7 +1,5 @@
 """Whether a rollback to each earlier revision of a workload can be made, and what it would restore."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
@@ -22,9 +20,8 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import RestorePoint
+from fleetwarden.domain.images import image_in
 from fleetwarden.domain.releases.restoring import ONLY_THE_IMAGE
-
-__all__ = ["HEALTHY_AGE_S", "UNHEALTHY_AGE_S", "RestorePoints"]
 
 HEALTHY_AGE_S, UNHEALTHY_AGE_S = 600.0, 20.0  # for which a pass over several services reuses a result
 BACKOFF_S = 30.0
@@ -90,13 +87,13 @@ class RestorePoints:
                 point = self._of_revision(spec, revision, running, exists)
                 yield RestorePoint(revision=revision, obstacle=obstacle) if obstacle else point
         for revision, container in current.items():
-            any_other = Revision(version=revision.version, definition=configuration.image_in(revision.definition))
+            any_other = Revision(version=revision.version, definition=image_in(revision.definition))
             yield RestorePoint(revision=any_other, obstacle=self._lost(spec, any_other, container))
 
     def _of_revision(
         self, spec: DockerSpec, revision: Revision, running: Sequence[Container], exists: Callable[[str], bool]
     ) -> RestorePoint:
-        other, image = running[0], configuration.image_in(revision.definition)
+        other, image = running[0], image_in(revision.definition)
         if (served := self._endpoint.served.get(spec.selector, revision)) is None:
             if all(each.version == revision.version and each.image_id.startswith(image) for each in running):
                 return RestorePoint(revision=revision, obstacle=self._lost(spec, revision, other))
@@ -113,7 +110,7 @@ class RestorePoints:
         return f"the plane does not have the earlier configuration, and {difference}"
 
     def _image_obstacle(self, revision: Revision, like: Container, exists: Callable[[str], bool]) -> str:
-        image = configuration.image_in(revision.definition)
+        image = image_in(revision.definition)
         if not image or exists(f"/images/{image}/json"):
             return ""
         source = self._endpoint.state.source(image)

@@ -1,7 +1,5 @@
 """Recognise the workloads that the plane depends on: its own container, its store and its socket proxy."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -17,8 +15,6 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService,
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.labels import is_protected
-
-__all__ = ["check_not_self"]
 
 POSTGRESQL_PORT, DOCKER_PORT = 5432, 2375
 

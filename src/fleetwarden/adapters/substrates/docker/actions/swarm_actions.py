@@ -1,7 +1,5 @@
 """Actions on a Swarm service.  Each is one write of the inspected specification, conditional on its version."""
 
-from __future__ import annotations
-
 import json
 from copy import deepcopy
 from typing import Any
@@ -16,8 +14,6 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.releases.versions import ROLLOUTS, UNRESTORED
-
-__all__ = ["act_on_swarm"]
 
 
 def act_on_swarm(operation: Operation, service: SwarmService) -> None:

@@ -1,7 +1,5 @@
 """The task template that a rollback of a Swarm service writes. Only reads the engine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 
@@ -14,8 +12,6 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.images import digest_in, same_tag, unpinned
 from fleetwarden.domain.records import Record
-
-__all__ = ["LOST", "REDEPLOY", "Restoration", "earlier_templates", "restoration"]
 
 LOST = "the plane does not have the task template of that revision"
 REDEPLOY = "undo the edit and run docker stack deploy"

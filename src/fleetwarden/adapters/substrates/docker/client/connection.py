@@ -1,7 +1,5 @@
 """Resolve an endpoint to an address and certificates as the docker CLI does, its contexts included."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping
@@ -10,8 +8,6 @@ from pathlib import Path
 from fleetwarden.adapters.docker_config import config_file
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.records import Record
-
-__all__ = ["DEFAULT_CONTEXT", "Connection", "resolve"]
 
 DEFAULT_ADDRESS = "unix:///var/run/docker.sock"
 DEFAULT_CONTEXT = "default"

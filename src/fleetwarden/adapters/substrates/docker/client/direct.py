@@ -1,7 +1,5 @@
 """An SDK client for a socket or TCP address, which accepts the certificates that the docker CLI accepts."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any
 
@@ -11,8 +9,6 @@ from requests.adapters import BaseAdapter, HTTPAdapter
 from urllib3.util import create_urllib3_context
 
 from fleetwarden.adapters.substrates.docker.client.connection import Connection
-
-__all__ = ["DirectClient"]
 
 
 class _NamedCaAdapter(HTTPAdapter):

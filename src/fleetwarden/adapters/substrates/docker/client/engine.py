@@ -3,8 +3,6 @@
 Requests are sent as they are given: the SDK's helpers add defaults, which makes Swarm replace every task on a scale.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os
@@ -31,7 +29,6 @@ if TYPE_CHECKING:
     from docker.types import CancellableStream
     from requests import Response
 
-__all__ = ["READ_TIMEOUT_S", "STREAM_IDLE_S", "Engine", "EngineError", "Json", "require_sdk"]
 
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s

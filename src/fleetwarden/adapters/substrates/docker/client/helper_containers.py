@@ -4,8 +4,6 @@ A helper runs a module of the package `programs`. It gets the source and its job
 nothing but Python. That image is the plane's own, or one that a plane outside a container makes from its interpreter.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -22,24 +20,6 @@ from fleetwarden.adapters.substrates.docker.client import interpreter_image
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
 from fleetwarden.domain.identifiers import digest
-
-__all__ = [
-    "COMMAND",
-    "IMAGES",
-    "cause_of",
-    "environment",
-    "facts_in",
-    "facts_of",
-    "helper_image",
-    "joining",
-    "output_of",
-    "own_image",
-    "printable",
-    "request",
-    "run",
-    "started",
-    "unframe",
-]
 
 IMAGES = "0.localhost/fleetwarden-helper"  # no registry has this name
 IMPORT_S = 120.0

@@ -4,8 +4,6 @@ It has the standard library and the shared libraries which that loads, each at i
 modules would not do, since the standard library imports many of its own only when they are used.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re
@@ -15,8 +13,6 @@ import tarfile
 from collections.abc import Iterator
 from importlib.util import cache_from_source
 from pathlib import Path
-
-__all__ = ["BINARY", "packed"]
 
 BINARY = "/usr/local/bin/python3"
 _MODULES = Path(os.__file__).parent.resolve()  # a version manager's link would not be in the image

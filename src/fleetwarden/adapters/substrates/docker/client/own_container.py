@@ -1,11 +1,7 @@
 """The container that the plane itself runs in."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
-
-__all__ = ["own_container_id"]
 
 MOUNTS = Path("/proc/self/mountinfo")
 

@@ -1,15 +1,11 @@
 """Translate between Podman's Docker-compatible API and Docker's.  No I/O."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from fleetwarden.domain.images import parse_reference
-
-__all__ = ["IMPLIED", "OWN_EVENTS", "cannot_execute", "events", "has_raced", "image", "inspection", "is_podman", "path"]
 
 CLEANUP, RESTART = OWN_EVENTS = "cleanup", "restart"
 IMPLIED = {"StopSignal": "SIGTERM", "WorkingDir": "/"}  # shown where neither the image nor the request sets them

@@ -3,8 +3,6 @@
 The SDK's own ssh transport ignores timeouts and cannot cancel a stream.  A socket pair provides both.
 """
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Mapping
@@ -15,8 +13,6 @@ from docker import APIClient
 from requests.adapters import HTTPAdapter
 from urllib3 import HTTPConnectionPool
 from urllib3.connection import HTTPConnection
-
-__all__ = ["SshClient"]
 
 
 class _Connection(HTTPConnection):

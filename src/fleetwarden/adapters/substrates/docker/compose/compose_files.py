@@ -3,8 +3,6 @@
 The files count only if they result in the hash that the container carries.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math
@@ -29,19 +27,6 @@ from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CO
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "CHANGED",
-    "RESOLVE_S",
-    "UNANSWERED",
-    "ComposeFiles",
-    "Declared",
-    "Hook",
-    "env_files_of",
-    "files_of",
-    "image_named",
-    "may_declare_extras",
-]
 
 RUN_S = 15.0  # for all commands within a step, which has 20 s
 WAIT_S = 6.0  # for a resolution, which then goes on in the background

@@ -1,7 +1,5 @@
 """Read the secrets and configs that Compose copies into a container instead of mounting them."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from collections.abc import Iterable
@@ -9,8 +7,6 @@ from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["SECRETS", "read_files"]
 
 SECRETS = "/run/secrets"  # their usual place, which is known without the Compose files
 # Without the padding that tarfile adds: Podman stops reading here, and may fail the upload if more follows.

@@ -4,8 +4,6 @@ A project is resolved again whenever one of its files has changed. That happens 
 time, so that a host with many projects does not stall an observation.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import suppress
@@ -26,8 +24,6 @@ from fleetwarden.adapters.substrates.docker.compose.tag_edits import missing_ass
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import parse_reference
-
-__all__ = ["NamedImages", "shell_variable"]
 
 WAIT_S = 2.0  # in all, for the projects that are found changed together
 PASS_S = 10.0  # no second wait begins within the time of one observation

@@ -4,16 +4,12 @@ An edit is only a guess, since Compose alone knows how it merges files and expan
 check each one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 
 import yaml
 
 from fleetwarden.domain.records import Record
-
-__all__ = ["Edit", "NotUtf8", "missing_assignment", "tag_edits"]
 
 MERGES_MAX = 5  # within one another
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)", re.ASCII)

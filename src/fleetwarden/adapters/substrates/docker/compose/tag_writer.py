@@ -4,8 +4,6 @@ Compose resolves a copy with the edit before the file is replaced, and the proje
 if it changes no service but those that move together.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import tempfile
@@ -31,8 +29,6 @@ from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
 from fleetwarden.domain.records import Record
-
-__all__ = ["Change", "NotWritten", "Unresolved", "check_tag", "edit_by_hand", "write_tag"]
 
 log = structlog.get_logger(__name__)
 WRITE_S = 12.0  # within a step, which has 20 s

@@ -1,13 +1,9 @@
 """Pass files between containers and people as tar streams, without holding them in memory."""
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import Iterator
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
-
-__all__ = ["END", "members_of"]
 
 END = bytes(2 * tarfile.BLOCKSIZE)  # follows the last member of an archive
 CHUNK = 2**18

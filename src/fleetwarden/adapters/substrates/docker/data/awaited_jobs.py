@@ -1,7 +1,5 @@
 """Find the jobs that `docker compose up` would run with a service's new image. No writes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -12,8 +10,6 @@ from fleetwarden.domain.images import same_repository, same_tag
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.versions import RUN_JOB_BY_HAND
 from fleetwarden.domain.specs.follow import FollowBlock
-
-__all__ = ["AwaitedJobs", "awaited_jobs", "is_one_shot", "siblings", "unrun_jobs"]
 
 _Project = Mapping[str, Sequence[Container]]  # by service
 _BY_COMPOSE = "to run it, back up the service's data and update it with docker compose up instead"

@@ -4,8 +4,6 @@ One step creates its exec, and the next starts it. The engine starts an exec onl
 between runs no second backup beside it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -23,8 +21,6 @@ from fleetwarden.domain.releases.versions import BACKUP_FAILED
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.backup import EXECS, WITHOUT_BACKUP, Backup, BackupState
 from fleetwarden.domain.specs.rollout import BEFORE_S_MAX, Before
-
-__all__ = ["Backups", "before_of", "skipped_backup"]
 
 WATCHTOWER_MINUTES = 1  # the default of its timeout label, where 0 means no limit
 DETACHED = 126  # the engine also gives it to a command that writes output after its client has gone

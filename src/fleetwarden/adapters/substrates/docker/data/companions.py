@@ -4,8 +4,6 @@ The first member of the application does that for all. What it has decided stays
 members and the observer know it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -30,8 +28,6 @@ from fleetwarden.domain.images import same_repository
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.snapshots import DatabaseState
-
-__all__ = ["Companions"]
 
 POLL_S = 0.2
 _OFF_LIMITS = "the policy, a freeze or its mode does not allow its stop"

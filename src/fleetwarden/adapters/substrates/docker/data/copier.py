@@ -4,8 +4,6 @@ A copier runs `programs.copier`, and outlives the plane. It has no network, and 
 The locator shows the kernel's view of the mounts of all running containers, without access to their files.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -26,20 +24,6 @@ from fleetwarden.domain.redaction import redact
 from fleetwarden.domain.rollout_state import Failed
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.snapshots import Run
-
-__all__ = [
-    "ROOT",
-    "Folder",
-    "IsMember",
-    "Job",
-    "Report",
-    "Sharing",
-    "copier_request",
-    "folders_of",
-    "locator_request",
-    "report_of",
-    "run_of",
-]
 
 IsMember = Callable[[Container], bool]  # whether a container stops with the service
 ROOT = "/fleetwarden"

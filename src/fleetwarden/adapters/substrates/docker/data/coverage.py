@@ -1,7 +1,5 @@
 """Recognise an application that also keeps data where no snapshot has it, as in a database server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 
@@ -12,8 +10,6 @@ from fleetwarden.adapters.substrates.docker.data.places import Places, location,
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.availability.allowance import names_database
-
-__all__ = ["job_works_elsewhere", "keeps_data_outside"]
 
 _FILE = re.compile(r"\.?/|file:|(jdbc:)?sqlite")  # a setting that names no server,
 _INDIRECT = re.compile(r"(?i)(_file|host(name)?)$")  # unless the file has its address, or is its socket

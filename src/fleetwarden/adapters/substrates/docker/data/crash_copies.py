@@ -4,8 +4,6 @@ A prune removes such a container, and then its volumes. The copy goes once that 
 for it, runs again, since the service then still has its data. Otherwise only a person removes the copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
@@ -22,8 +20,6 @@ from fleetwarden.adapters.substrates.docker.workloads.state import Vanished
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import InstanceStatus, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
-
-__all__ = ["CrashCopies"]
 
 EXITED_FOR: Micros = 2 * SECOND  # a repair that is not delayed has started the container by then
 

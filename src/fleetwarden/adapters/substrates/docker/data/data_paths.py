@@ -1,7 +1,5 @@
 """Whether a new image would look for its data in another place than the running container does. No I/O."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import PurePosixPath
@@ -10,8 +8,6 @@ from typing import Any
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, environment_of, is_data_mount
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defaults, defaults_of
-
-__all__ = ["moved_data"]
 
 CHANGES_MAX = 4
 UNKNOWN = "the new image may not find its data: the engine does not show {} volumes and variables"

@@ -3,8 +3,6 @@
 In doubt a database is shared, since its stop and its restore would harm any other user.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re
@@ -23,20 +21,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import same_tag
 from fleetwarden.domain.parsing.spellings import as_boolean
 from fleetwarden.domain.records import Record
-
-__all__ = [
-    "PREFIX",
-    "Examination",
-    "examine",
-    "names_host",
-    "paths_of",
-    "probably_own",
-    "service_in",
-    "service_of",
-    "used_by",
-    "uses",
-    "with_mounts_of",
-]
 
 PREFIX = "/@"  # in a snapshot, the path /data of the Compose service db is /@db/data
 PROBE_S = 30.0

@@ -1,7 +1,5 @@
 """Choose the mounts that a deploy copies if the service declares no paths. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 
@@ -11,8 +9,6 @@ from fleetwarden.adapters.substrates.docker.data.places import Mount, within, wr
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.fleet import Service
-
-__all__ = ["copies_unasked", "data_paths", "snapshot_paths"]
 
 _LOG_OR_CACHE = re.compile(r"(?i)/([\w.]*[-_.])?(logs?|caches?|tmp|temp|transcodes?)$|^/(var/)?(run|log|cache|tmp)/")
 _OF_HOST = re.compile(

@@ -3,8 +3,6 @@
 It gets an unstarted container, since nothing else may define it. Where that image is unknown or gone, it is removed.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -18,8 +16,6 @@ from fleetwarden.domain.failures import Note
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
 from fleetwarden.wording.sentences import say
-
-__all__ = ["JobResets", "move_tag"]
 
 
 def move_tag(operation: Operation, image: Image) -> None:

@@ -4,8 +4,6 @@ A job's container is replaced like a replica: the new one takes the old one's pl
 later `docker compose start` runs the job of the revision that serves.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 
@@ -28,8 +26,6 @@ from fleetwarden.domain.releases.versions import JOB_FAILED, JOB_IMAGES, JOB_UNA
 from fleetwarden.domain.rollout_state import JobProgress, Rollout, Verb
 from fleetwarden.domain.rollouts.jobs import Job, JobState
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
-
-__all__ = ["Jobs"]
 
 CREATE_S = 600.0  # it may pull the image of a hook
 SHUTDOWN: Micros = 15 * SECOND  # in which an engine stops its containers

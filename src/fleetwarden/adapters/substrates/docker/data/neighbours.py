@@ -1,7 +1,5 @@
 """The containers of an engine that can reach one service's data: its writers, and those that mount a part of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -11,8 +9,6 @@ from fleetwarden.adapters.substrates.docker.data.places import Mount, Places, lo
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.configuration import ANONYMOUS_VOLUME
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-
-__all__ = ["Neighbours"]
 
 CHECKS = ("fleetwarden-check-", "fleetwarden-locate-")  # of any snapshot; they change no data
 

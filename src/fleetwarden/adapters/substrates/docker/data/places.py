@@ -4,8 +4,6 @@ The engine reports a mount's source as it was typed. Symlinks, `device=` volumes
 place several such paths, so the kernel's table of mounts decides.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -14,8 +12,6 @@ from pathlib import PurePosixPath
 from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, is_data_mount
 from fleetwarden.domain.records import Record
-
-__all__ = ["Mount", "Places", "folders_to_copy", "location", "mount_at", "mounts_of", "within", "writable_mounts"]
 
 _TOP_LEVEL_PARTS = 2  # of a path such as /srv
 _ESCAPED = re.compile(r"\\([0-7]{3})")

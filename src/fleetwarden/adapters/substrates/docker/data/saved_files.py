@@ -4,8 +4,6 @@ They become a copy of their own, whose folder `1` stands for the container's roo
 container. If that lacks any of them, only a person removes the copy.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import math
@@ -26,8 +24,6 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.rollouts.snapshots import Occasion
 from fleetwarden.domain.sentences import listed
-
-__all__ = ["added_paths", "applies", "save"]
 
 _ADDED = 1
 COMPARED_MAX, NAMED_MAX = 200, 3

@@ -1,7 +1,5 @@
 """Stop a container for a copy, and spare one that is still saving its data when its time to stop is over."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from threading import Event, Thread
 
@@ -11,8 +9,6 @@ from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
-
-__all__ = ["stop_once_saved"]
 
 FORWARD_S = 2.0  # most servers have ended by then, and need no helper
 QUIET_S = 10.0  # a container that has written nothing for this long is not saving

@@ -5,26 +5,12 @@ options, so that volume is mounted onto its own folder, and the volume of each c
 Podman prunes such volumes too, and rejects a folder that does not exist yet, so its volumes have no options.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import copier
-
-__all__ = [
-    "LABEL",
-    "REMOVE_S",
-    "STORE",
-    "STORED",
-    "ensure_store",
-    "options_for",
-    "place_of",
-    "remove_files",
-    "run_copier",
-]
 
 STORE = "fleetwarden-snapshots"
 LABEL = "fleetwarden.snapshot"  # on the volume of a copy, its value is the selector of the workload

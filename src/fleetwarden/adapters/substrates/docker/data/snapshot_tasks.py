@@ -1,7 +1,5 @@
 """Run the check, the copy and the restore of one rollout's data, read their results, and clean up after them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
@@ -29,11 +27,11 @@ from fleetwarden.adapters.substrates.docker.data.places import (
     writable_mounts,
 )
 from fleetwarden.adapters.substrates.docker.programs.selection import IN_USE, SHARED
-from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import CopyFacts
 from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.images import image_in
 from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.rollout_state import Failed, Rollout, Task
@@ -41,8 +39,6 @@ from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Occasion, Run, Snapshot, snapshot_id
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
-
-__all__ = ["SnapshotTasks", "is_member"]
 
 LOCATE = "locate"  # the first container of a check
 _OF_NEIGHBOURS = frozenset({"foreign", SHARED, IN_USE})  # reasons for which a path is left out

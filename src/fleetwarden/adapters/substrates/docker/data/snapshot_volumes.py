@@ -4,8 +4,6 @@ Its files are in `snapshot_store`, or, in the first format, in that volume itsel
 Labels cannot change, so the plane's state has what is learnt later.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -27,25 +25,6 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollout_state import Task
 from fleetwarden.domain.rollouts.snapshots import Occasion, Snapshot
-
-__all__ = [
-    "all_snapshots",
-    "described",
-    "description",
-    "expendable",
-    "folders_in",
-    "is_kept",
-    "latest_folder",
-    "new_snapshot",
-    "ordinary",
-    "recorded_folders",
-    "removal_paths",
-    "remove",
-    "sharing_in",
-    "snapshots",
-    "task_name",
-    "volume_name",
-]
 
 DETAILS = f"{LABEL}.details"
 FOLDERS = f"{LABEL}.folders"  # the paths whose copies are 1, 2, … in the volume

@@ -1,7 +1,5 @@
 """The steps of a rollout that stop a workload's replicas, copy or restore its data, and start them again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import cached_property
 
@@ -29,8 +27,6 @@ from fleetwarden.domain.releases.versions import SNAPSHOT, SNAPSHOT_FAILED
 from fleetwarden.domain.rollout_state import Rollout, Task, Verb
 from fleetwarden.domain.rollouts.snapshots import DATABASES, SOURCE, Data, DatabaseState, Occasion, snapshot_id
 from fleetwarden.domain.specs.rollout import SnapshotBlock
-
-__all__ = ["Snapshots"]
 
 STOP, START, EXAMINE = " stop all", " start databases", " examine databases"
 _STEPS = {Verb.START_ALL: "the start of its old replicas", Verb.START_DATABASES: "the start of its database"}

@@ -1,7 +1,5 @@
 """Take, compare, list and export the copies of one service outside a rollout."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -25,8 +23,6 @@ from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.rollouts.snapshots import Listing, Occasion, Snapshot, StoredFile
 from fleetwarden.domain.specs.rollout import SnapshotBlock
-
-__all__ = ["StoredCopies"]
 
 COMPARE_S, LIST_S, TAKE_S = 20.0, 60.0, 86_400.0
 LISTED_MAX = 1_000

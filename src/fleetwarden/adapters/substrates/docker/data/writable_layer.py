@@ -1,7 +1,5 @@
 """Search a container's writable layer for a database, which its replacement would delete."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json
@@ -13,9 +11,8 @@ from functools import partial
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
-from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
-
-__all__ = ["NOT_OFFERED", "SEARCH_S", "database_in_layer", "search_layer"]
+from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
 SEARCH_S, TRIES = 600.0, 2
 UNLISTED = "the engine did not list its changed files, so a database outside its volumes may be lost with its container"

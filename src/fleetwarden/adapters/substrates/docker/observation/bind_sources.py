@@ -1,7 +1,5 @@
 """Whether the host still has a container's data folders. The engine would create empty ones at its next start."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
@@ -15,8 +13,6 @@ from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus, Service
 from fleetwarden.ports.actuation import ActuationCall
-
-__all__ = ["check_files", "check_sources", "source_risk", "with_missing_source"]
 
 _REMEDY = "unless that was meant or it is back already, set aside any new folder there and move it back"
 _MISSING = "{} went missing on the host, so the container may start without that data: " + _REMEDY

@@ -4,8 +4,6 @@ The result takes the place of the engine's own health status, so the rest of the
 proves nothing until it has passed once, and neither does a probe that has no route to the container.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
@@ -23,8 +21,6 @@ from fleetwarden.adapters.substrates.placeholders import expand, placeholders
 from fleetwarden.domain.fleet import HealthCheck, HealthKind, InstanceStatus, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.ports.system import Clock
-
-__all__ = ["ExternalChecks", "missing_route"]
 
 _HEALTH = {InstanceStatus.UP: "healthy", InstanceStatus.DOWN: "unhealthy"}
 _INHERITED = ("PATH", "HOME", "LANG", "DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")

@@ -1,7 +1,5 @@
 """One engine with its event stream and stored state, and the replicas of the container workloads on it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -34,8 +32,6 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.system import Clock
-
-__all__ = ["Endpoint"]
 
 ROLLING_S = 15.0
 EVENT_LAG_S = 60.0

@@ -7,8 +7,6 @@ An engine that shuts down stops its containers with the same events as `docker s
 So a stop is an operator's only if the same engine process serves a new connection afterwards.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -29,7 +27,6 @@ from fleetwarden.ports.system import Clock
 if TYPE_CHECKING:
     from docker.types import CancellableStream
 
-__all__ = ["EventWatcher"]
 
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0

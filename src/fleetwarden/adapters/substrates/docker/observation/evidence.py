@@ -1,7 +1,5 @@
 """Capture the state and last log lines of replicas before an action."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -21,8 +19,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
 from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
-
-__all__ = ["Capture", "LogSource", "container_source", "task_sources"]
 
 
 class _Tail(NamedTuple):

@@ -1,7 +1,5 @@
 """Read the logs of containers and Swarm tasks for a person, one replica at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
@@ -12,8 +10,6 @@ from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.evidence import LogQuery, RawLog
-
-__all__ = ["read_logs"]
 
 _HEADER = 8  # bytes: the stream's number, three zeros and the length
 

@@ -3,8 +3,6 @@
 The engine forgets a connection, but the container's stored revision has it.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,8 +13,6 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, SOURCE
 from fleetwarden.adapters.substrates.docker.revisions.served import Served
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-
-__all__ = ["disconnection"]
 
 
 def disconnection(container: Container, served: Iterable[Served]) -> tuple[Container, str]:

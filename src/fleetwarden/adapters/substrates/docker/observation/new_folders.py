@@ -1,7 +1,5 @@
 """After a start, by whomever: notice a data folder that is neither the last run's nor a copy of it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -10,7 +8,8 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
-from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
+from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import Listing, is_same
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import (
     FolderReader,
@@ -22,8 +21,6 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["FolderWatch"]
 
 _FIRST_INTERVAL: Micros = 30 * SECOND  # it doubles, so that a disk can sleep
 _START_LAG: Micros = SECOND // 10  # an older engine may note a start after the program has begun to write

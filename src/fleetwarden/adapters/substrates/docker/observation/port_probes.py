@@ -4,8 +4,6 @@ A probe runs before an update, until the new container listens, and at the end o
 to learn a revision that publishes ports, and to see whether a release that did not answer has recovered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
@@ -27,8 +25,6 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.watches.serving import regression
 from fleetwarden.ports.system import Clock
-
-__all__ = ["PortProbes", "is_probed"]
 
 log = structlog.get_logger(__name__)
 FRESH_S = 15.0  # how long an answer is reused

@@ -3,14 +3,10 @@
 PostgreSQL does so after the crash of a backend, and a Redis replica after a full resynchronisation.
 """
 
-from __future__ import annotations
-
 import re
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-
-__all__ = ["is_recovering"]
 
 _SERVER = re.compile(r"postgres|postgis|redis|valkey")
 _PROBE = re.compile(r"- rejecting connections|\bLOADING \w+ is loading")

@@ -1,7 +1,5 @@
 """Before a start: compare the folder that a container has mounted with the one that it would get."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -9,14 +7,13 @@ from enum import Enum, auto
 from tarfile import TarInfo
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.workloads.container import DATABASE_FILE, Container
+from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE
+from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import is_same
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import FolderReader, binds, propagates
 from fleetwarden.adapters.substrates.docker.workloads.state import KnownFolder
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.wall_time import to_wall
-
-__all__ = ["Folder", "compare", "unmountable_source"]
 
 _NAMES_MAX = 10
 

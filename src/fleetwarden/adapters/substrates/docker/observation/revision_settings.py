@@ -1,7 +1,5 @@
 """The settings of a workload's revisions, for the history of its releases. They are not masked yet."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -14,8 +12,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.releases.differences import RevisionSettings, flattened
-
-__all__ = ["kept_settings"]
 
 _NOT_SETTINGS = ("Env", "Labels", "Image", "NetworkMode", "Links")  # listed in another form, or different in each clone
 

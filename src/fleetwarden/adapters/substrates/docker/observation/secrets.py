@@ -3,8 +3,6 @@
 The result is None for a workload that has secrets which cannot be read, unless its label allows output all the same.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import posixpath
@@ -46,8 +44,6 @@ from fleetwarden.domain.secret_values import (
     is_secret_name,
     settings_variables,
 )
-
-__all__ = ["container_variables", "task_variables"]
 
 ARCHIVE_BYTES_MAX = 1 << 20
 LINKS_MAX = 3

@@ -1,7 +1,5 @@
 """Reads the small settings files of a mounted folder, within limits that hold for a large data folder too."""
 
-from __future__ import annotations
-
 import io
 import re
 import tarfile
@@ -9,8 +7,6 @@ from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read_here, small_files_here
 from fleetwarden.domain.secret_values import FILE_BYTES_MAX
-
-__all__ = ["FOLDER_BYTES_MAX", "SETTINGS_FOLDER", "settings_here", "settings_in_archive"]
 
 FOLDER_BYTES_MAX = 256 * 1024
 FOLDER_FILES_MAX, DEPTH_MAX = 32, 3

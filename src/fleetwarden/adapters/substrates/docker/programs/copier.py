@@ -3,8 +3,6 @@
 The working directory has the service's mounts as `data/N`, and the volume with all copies as `store`.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import stat
@@ -27,8 +25,6 @@ from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scop
 from fleetwarden.adapters.substrates.docker.programs.reading import listing
 from fleetwarden.adapters.substrates.docker.programs.restoring import Restore, differences
 from fleetwarden.adapters.substrates.docker.programs.selection import Survey, free_kb, is_of_database
-
-__all__ = ["TASKS"]
 
 STORE = "store"
 ORPHAN_S = 3_600  # a younger folder without a volume may belong to a rollout that has only just begun

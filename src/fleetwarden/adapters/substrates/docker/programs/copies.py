@@ -12,8 +12,6 @@ A repeated restore sets the data aside again in the same folder, under a prefix 
 The first format of snapshot volumes has neither `scope.json` nor a manifest.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3
@@ -25,8 +23,6 @@ from typing import Any, NamedTuple
 
 from fleetwarden.adapters.substrates.docker.programs import files
 from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scope, entry_at, joined, walk
-
-__all__ = ["Copy", "Row"]
 
 _SCHEMA = """
     PRAGMA journal_mode = OFF;

@@ -8,8 +8,6 @@ changed, or cannot be trusted. A signature is trusted if any later write must ch
 - The file system is known to keep those two rules.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
@@ -22,8 +20,6 @@ from fleetwarden.adapters.substrates.docker.programs.copies import Copy, Row
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure
 from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
 from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined
-
-__all__ = ["Pass", "opened_if_folder"]
 
 TRUSTED_FILE_SYSTEMS = ("ext4", "xfs")
 TIMESTAMP_NS = 2 * 10**9

@@ -1,15 +1,11 @@
 """How a helper answers the plane: facts as JSON lines, and a failure as an exit code with a cause."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
 import sys
 from collections.abc import Callable, Mapping
 from typing import Any
-
-__all__ = ["DATABASE_FILE", "DIFFERS", "NO_SOURCE", "UNTOUCHED", "Failure", "Job", "main", "report"]
 
 Job = Mapping[str, Any]
 

@@ -4,8 +4,6 @@ An entry is addressed by its folder's descriptor, so a running service cannot re
 for a link. A file's checksum is a sum over its chunks, so that patching a file needs only the chunks that changed.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl
@@ -16,21 +14,6 @@ import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
-
-__all__ = [
-    "Entry",
-    "apply_metadata",
-    "checksum",
-    "create",
-    "flush",
-    "is_open_elsewhere",
-    "kind",
-    "metadata",
-    "patch",
-    "remove",
-    "same_content",
-    "signature",
-]
 
 CHUNK = 65_536
 _ZEROS = bytes(CHUNK)

@@ -3,8 +3,6 @@
 Paths within a folder are relative to it, and "" is the folder itself. The folder may also be a single mounted file.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat
@@ -15,8 +13,6 @@ from typing import Any
 
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure
 from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
-
-__all__ = ["Folder", "Scope", "entry_at", "joined", "mount_table", "walk"]
 
 _ESCAPED = re.compile(r"\\([0-7]{3})")
 

@@ -3,8 +3,6 @@
 It runs in the container's network and process namespaces, so it needs no route and no published port.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket
@@ -15,8 +13,6 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure, Job, report
-
-__all__ = ["TASKS"]
 
 PORTS_MAX = 16  # the lowest
 GREETING_S, ANSWER_S, ANSWER_BYTES_MAX = 0.2, 5.0, 2**22

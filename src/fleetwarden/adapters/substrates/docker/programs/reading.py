@@ -1,14 +1,10 @@
 """List a folder of a stored copy for a person."""
 
-from __future__ import annotations
-
 import os
 import stat
 
 from fleetwarden.adapters.substrates.docker.programs.facts import Job, report
 from fleetwarden.adapters.substrates.docker.programs.files import Entry
-
-__all__ = ["listing"]
 
 _KINDS = {stat.S_IFDIR: "folder", stat.S_IFREG: "file", stat.S_IFLNK: "link"}
 

@@ -4,8 +4,6 @@ A restore can be killed and run again. It removes an entry only if the set-aside
 file its name only once it is whole. So whatever is in neither copy was written by somebody else, and is left alone.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Collection, Iterator
@@ -17,8 +15,6 @@ from fleetwarden.adapters.substrates.docker.programs.copying import opened_if_fo
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure
 from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
 from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined
-
-__all__ = ["Restore", "differences"]
 
 PARTIAL = ".fleetwarden-restore"  # the name of a file while it is written
 OVERWRITING = "overwriting"  # in the set-aside copy: a mounted file may be half written

@@ -4,8 +4,6 @@ Declared folders are copied whole or not at all. Of the others, whatever cannot 
 unless it is a database that only the application uses.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat
@@ -16,8 +14,6 @@ from contextlib import suppress
 from fleetwarden.adapters.substrates.docker.programs import files
 from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE, Failure
 from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scope, entry_at, joined
-
-__all__ = ["Survey", "free_kb", "is_of_database", "leave_out_bulk", "parts_of", "unrestorable"]
 
 _DATABASE_FOLDER = re.compile(r"(^|/)(PG_VERSION|ibdata1|WiredTiger|MANIFEST-\d+|[^/]+\.aof\.manifest)$")
 _JOURNALS = ("-wal", "-shm", "-journal", ".wal", "-lock")

@@ -3,8 +3,6 @@
 An image without a tag is removed by `docker image prune`, and the containerd image store drops it when its tag moves.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property, partial
@@ -20,8 +18,6 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import digest
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageChange
-
-__all__ = ["FORMER_REPOSITORY", "REPOSITORY", "KeptImages"]
 
 log = structlog.get_logger(__name__)
 # `prune --all` removes the names of an image in use in their order, until one is left. That must be the user's.

@@ -3,8 +3,6 @@
 A workload has a folder, and each revision a file of its own, so that a damaged file costs one revision.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Collection
@@ -19,8 +17,6 @@ from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
 from fleetwarden.ports.system import Clock
-
-__all__ = ["FOLDER", "RENEW_S", "RevisionFiles", "remove_expired"]
 
 log = structlog.get_logger(__name__)
 FOLDER = "revisions"

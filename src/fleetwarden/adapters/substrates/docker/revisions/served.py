@@ -1,7 +1,5 @@
 """The configurations of the container revisions that have served, for rollbacks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -19,8 +17,6 @@ from fleetwarden.adapters.substrates.docker.workloads.folder_reader import may_c
 from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
-
-__all__ = ["Served", "ServedRevisions"]
 
 
 @dataclass(slots=True)

@@ -3,8 +3,6 @@
 Swarm itself forgets them: any write replaces `PreviousSpec`, and a crash loop uses up a replica's task history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from threading import RLock
 
@@ -14,8 +12,6 @@ from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.revisions.revision_files import RevisionFiles
 from fleetwarden.adapters.substrates.docker.workloads.state import REVISIONS_MAX
 from fleetwarden.domain.actions import Revision
-
-__all__ = ["ServedTemplate", "ServedTemplates"]
 
 
 class ServedTemplate(msgspec.Struct, frozen=True):

@@ -4,8 +4,6 @@ A configuration holds secrets, so only digests leave this module.  Whatever dist
 or changes when a container is stopped, renamed or cloned, is left out.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
@@ -13,9 +11,6 @@ from typing import Any
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.images import image_in
-
-__all__ = ["ANONYMOUS_VOLUME", "definition", "differences", "image_in", "setting_digests"]
 
 ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
 _IMAGE_LENGTH = len("sha256:") + 12  # the engine accepts this prefix of an id

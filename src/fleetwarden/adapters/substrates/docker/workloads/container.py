@@ -1,7 +1,5 @@
 """A container as the engine reports it, and the replica status that follows from its state."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal
@@ -15,7 +13,6 @@ import msgspec
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.podman import is_podman
-from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE
 from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
@@ -25,23 +22,6 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import harmless_words, redact_error, redact_output, withheld
 from fleetwarden.domain.wall_time import from_wall
-
-__all__ = [
-    "DATABASE_FILE",
-    "STOP_TIMEOUT_S",
-    "UNFINISHED",
-    "WITHHELD",
-    "Container",
-    "ExitCause",
-    "deployed_as",
-    "environment_of",
-    "is_data_mount",
-    "micros",
-    "platform_in",
-    "restarted_by_request",
-    "start_period_s",
-    "wall_micros",
-]
 
 STOP_TIMEOUT_S = 10  # the engine's default
 SAVE_TIMEOUT_S = 60  # in its place for the release of a container with data, which may save that when it stops

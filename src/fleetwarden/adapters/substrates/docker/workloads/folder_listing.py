@@ -1,7 +1,5 @@
 """Read a bind mount without the archive API, which would create its source while a person is moving it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -9,18 +7,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from fleetwarden.domain.identifiers import Micros
-
-__all__ = [
-    "File",
-    "Listing",
-    "exist_here",
-    "is_same",
-    "list_command",
-    "list_here",
-    "parse_listing",
-    "read_here",
-    "small_files_here",
-]
 
 _TIMEOUT_S = 5
 # ext4, XFS, Btrfs, ZFS, F2FS, NFS and tmpfs. Others may renumber their inodes at each mount.

@@ -5,8 +5,6 @@ It creates a missing source as that start would, so use it only just before one.
 An exec shows the one that is mounted, and so does Podman's archive API.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re
@@ -25,17 +23,6 @@ from fleetwarden.adapters.substrates.docker.workloads.folder_listing import (
     parse_listing,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = [
-    "DISPOSABLE",
-    "FolderReader",
-    "binds",
-    "creatable_folders",
-    "data_folders",
-    "may_copy_out",
-    "mounts_volume",
-    "propagates",
-]
 
 _EXEC_S = 5
 _SAMPLE_BYTES = 16_384

@@ -1,7 +1,5 @@
 """Containers that have to restart after another does: they share its namespaces, or ask for it in `depends_on`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker import labels
@@ -10,8 +8,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.domain.identifiers import SECOND, Micros
-
-__all__ = ["followers_by_workload", "owner_among", "restarted_dependency", "shared_namespaces"]
 
 FOLLOW_WITHIN: Micros = 3600 * SECOND  # a dependant that has run for longer since has evidently reconnected
 

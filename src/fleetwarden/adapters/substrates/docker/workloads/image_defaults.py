@@ -3,16 +3,12 @@
 The engine merges them into a container's configuration, and may drop the image's record while that container runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 
 import msgspec
 
 from fleetwarden.domain.identifiers import digest
-
-__all__ = ["NO_ENTRYPOINT", "SCALARS", "Defaults", "config_of", "defaults_of"]
 
 SCALARS = ("User", "WorkingDir", "StopSignal", "Shell")
 NO_ENTRYPOINT = [""]  # an inspection shows this as null, which in a request selects the image's entrypoint

@@ -5,8 +5,6 @@ is the same. A whole list is reused only until the next event, and while the eng
 For a repair, the last list is brought up to date from the entries of a few containers.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -19,8 +17,6 @@ from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, 
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.last_list import LastList
-
-__all__ = ["Inventory", "Listed", "jobs_among"]
 
 EXITED_S = 30  # an exited container is inspected again, in case somebody has failed to start it
 REREAD_MAX = 32  # entries; a repair that needs more reads the whole list

@@ -1,15 +1,11 @@
 """An engine's latest whole list of containers, and which of them are known to have changed since it was requested."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import count
 from threading import Lock
 from time import monotonic
 
 from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S
-
-__all__ = ["LastList"]
 
 
 class LastList[Entry]:

@@ -1,7 +1,5 @@
 """The replicas of a container or Compose service, and the observation that follows from them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from fleetwarden.adapters.substrates.docker.labels import AWAITED_BY, REPLACES, replica_name
@@ -22,8 +20,6 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.image_versions import own_labels
 from fleetwarden.domain.records import Record
-
-__all__ = ["Replica", "observe_containers", "observe_vanished", "record_stable"]
 
 
 class Replica(Record):

@@ -5,12 +5,8 @@ runs. The name of that network is what the user reads in the error. A container 
 cannot be locked: its start reads no networks, and the engine drops the connection at the attempt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
-
-__all__ = ["LOCKED", "NETWORK", "REFUSED", "without_lock"]
 
 NETWORK = "locked-by-fleetwarden-while-it-is-replaced"
 LOCKED, REFUSED = "StartLocked", "StartRefused"

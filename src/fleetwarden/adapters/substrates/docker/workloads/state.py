@@ -4,8 +4,6 @@ There is one file per endpoint. Losing the file is safe: an exit without a known
 rollback without a recorded image is refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from threading import RLock
@@ -16,27 +14,13 @@ import structlog
 
 from fleetwarden._fsync import atomic_write
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.workloads.configuration import image_in
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.image_defaults import Defaults
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, SHORT_RUN, EndedRun
 from fleetwarden.domain.fleet import Listening
 from fleetwarden.domain.identifiers import SECOND, Micros, digest
-from fleetwarden.domain.images import digest_in, same_tag
-
-__all__ = [
-    "REVISIONS_MAX",
-    "STEADY",
-    "Companion",
-    "CopyFacts",
-    "EndpointState",
-    "Image",
-    "KnownFolder",
-    "SwarmNames",
-    "Vanished",
-    "state_file",
-]
+from fleetwarden.domain.images import digest_in, image_in, same_tag
 
 log = structlog.get_logger(__name__)
 IMAGES_MAX = 50  # per workload

@@ -1,7 +1,5 @@
 """Swarm services and their tasks, and the observation that follows from them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
@@ -37,8 +35,6 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.redaction import redact
-
-__all__ = ["FAILED", "SwarmService", "container_of", "image_of", "read_services"]
 
 FAILED = ("failed", "rejected")
 PERIOD_MIN_S = 60
