@@ -26,7 +26,7 @@ services:
 
   socket-proxy:
     <<: *hardened
-    image: caddy:2.10.2-alpine
+    image: caddy:2.11.9-alpine
     cap_add: [NET_BIND_SERVICE]    # the image's binary does not start without it
     security_opt: ["no-new-privileges:true", label=disable]     # SELinux denies a confined container the socket
     userns_mode: host              # under userns-remap, only the host's root may open the socket

@@ -18,11 +18,11 @@ jobs:
       matrix:
         target: [test, test-integration, site]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # the compatibility tests run earlier releases
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v7
         id: python
         with:
           python-version-file: .python-version
