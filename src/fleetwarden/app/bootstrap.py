@@ -119,6 +119,8 @@ from fleetwarden.store.capabilities import require_capabilities
 from fleetwarden.store.sqlite.engine import SqliteStore
 from fleetwarden.store.timekeeper import timekeeper_of
 
+__all__ = ["Plane"]
+
 if TYPE_CHECKING:
     from fleetwarden.app.diagnostics.metrics import Metrics
 
