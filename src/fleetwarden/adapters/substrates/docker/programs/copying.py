@@ -60,6 +60,8 @@ class Pass:
     def run(self) -> None:
         folder, number = self._folder, self._folder.number
         self._copy.write(f"{number}.place", folder.real.removeprefix("data/") + "\n")
+        if folder.scope.is_empty and folder.is_copied_once(""):
+            return
         with entry_at(self._copy.path(number)) as target:
             if folder.scope.is_empty or not os.path.lexists(folder.real):  # a release may have removed it
                 self._drop(target, "")
@@ -107,7 +109,8 @@ class Pass:
                     shared = None if before is None else Entry(before, name)
                     self._visit(Entry(source, name), Entry(folder, name), shared, joined(path, name), signature)
             for name in map(os.fsdecode, recorded):
-                self._drop(Entry(folder, name), joined(path, name))
+                if not self._folder.is_copied_once(joined(path, name)):
+                    self._drop(Entry(folder, name), joined(path, name))
         if known != files.signature(status):
             files.apply_metadata(live, status, target)
             self._record(live, status, target, path, 0, kb=4)

@@ -81,7 +81,15 @@ class Folder:
         self._mount, self._destination = str(given["mount"]), str(given["destination"])
         self._declared = joined(self._mount, given["below"])
         self.scope = Scope(dict.fromkeys(given["excluded"], False))
+        self.first_scope: Scope | None = None  # that of the first pass, if it had more than `scope`
         self.real = self._resolved()
+
+    def is_copied_once(self, path: str) -> bool:
+        """Whether only the first pass copies this path, as in a folder that another application writes to."""
+        first = self.first_scope
+        if first is None or self.scope.includes(path):
+            return False
+        return first.includes(path) or first.leads_in(path)
 
     def _resolved(self) -> str:
         """Return the folder's path without links. It need not exist."""
