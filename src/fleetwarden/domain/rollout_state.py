@@ -194,6 +194,7 @@ class Rollout(Record):
     tasks: tuple[Task, ...] = ()  # those that have ended
     paths: tuple[str, ...] = ()  # that its snapshot covers
     off_limits: tuple[str, ...] = ()  # the selectors of its databases that it may not stop, and so does not copy
+    reserved: tuple[str, ...] = ()  # the selectors of the companions that it stops; see `reservations`
     uncovered: bool = False  # the service may also keep data that no snapshot has
     stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
     stopped_at: Micros = 0

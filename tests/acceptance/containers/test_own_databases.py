@@ -2,6 +2,7 @@
 
 import json
 import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -26,7 +27,8 @@ SERVER = f"""export PGDATA=/data/pg
 test -d $$PGDATA || {{ {BIN}/initdb -A trust -U shop --no-sync; echo 'host all all all trust' >>$$PGDATA/pg_hba.conf; }}
 exec {BIN}/postgres -h '*' -k ''"""
 SQL = f"{BIN}/psql -h $DB_HOST -U shop -d postgres -v ON_ERROR_STOP=1 -Atc"
-OLD = f"{SQL} 'create table if not exists notes(text int); select text from notes' || exit 4; {SERVES}"
+OLD = f"until {SQL} 'select 1'; do sleep 0.2; done; "
+OLD += f"{SQL} 'create table if not exists notes(text int); select text from notes' || exit 4; {SERVES}"
 MIGRATES = f"{SQL} 'alter table notes rename text to body; delete from notes where body > 20'"
 
 
@@ -34,7 +36,8 @@ class Shop:
     def __init__(self, world, rig, images, folder):
         self.world, self.rig, self.images, self.folder = world, rig, images, folder
 
-    def up(self, *, worker=False, job=None, db=(), mounts=(), old=OLD, **others):
+    def up(self, *, worker=False, job=None, db=(), web=(), mounts=(), old=OLD, **others):
+        settings = dict(web)
         (self.folder / "db").mkdir()
         (self.folder / "db").chmod(0o777)
         self.images.push("shop", "latest", "1", old)
@@ -44,6 +47,7 @@ class Shop:
         web = {"image": self.images.shop, "volumes": [*OF_HOST, *mounts], "environment": {"DB_HOST": "db"}}
         web |= {"restart": "always"}
         web |= {"depends_on": {"db": {"condition": "service_healthy"}}, "labels": {"fleetwarden.follow": "digest"}}
+        web |= settings
         services = {"db": server | dict(db), "web": web, **others}
         if job:
             services["migrate"] = job | {"depends_on": dict(web["depends_on"])}
@@ -207,3 +211,31 @@ def test_a_restore_that_cannot_work_is_refused_and_calls_no_member_back(world, r
     roll_back("shop-web", "--keep-data")
     assert "succeeded" in shop.ended("rollback", 2)
     assert "has gone back without it" in roll_back("shop-worker", "--with-data")
+
+
+def runs_at_once(rig, since):
+    """The most containers of the service db that have run at one time, by the engine's events."""
+    filters = ("--filter=label=com.docker.compose.service=db", "--filter=event=start", "--filter=event=die")
+    events = rig.docker("events", f"--since={since}", "--until=0s", *filters, "--format={{.Action}} {{.Actor.ID}}")
+    running, most = 1, 1
+    for line in events.splitlines():
+        running += 1 if line.startswith("start") else -1
+        most = max(most, running)
+    return most
+
+
+@pytest.mark.parametrize("rounds", [1, pytest.param(20, marks=pytest.mark.deep)])
+def test_an_application_and_its_database_that_update_at_once_never_run_two_servers(world, rig, shop, rounds):
+    database = shop.images.shop.replace("shop", "db")
+    shop.images.push("db", "latest", "1")
+    shop.up(db={"image": database, "labels": {"fleetwarden.follow": "digest"}}, web={"depends_on": {}})
+    for number in range(1, rounds + 1):
+        version, since = str(number + 1), time.time()
+        shop.images.push("db", "latest", version)
+        shop.images.push("shop", "latest", version, f"until {SQL} 'select 1'; do sleep 0.2; done; {SERVES}")
+        check(world)
+        assert shop.ended("deploy", 2 * number) == ["succeeded"] * (2 * number)
+        assert (runs_at_once(rig, since), rig.version("shop-web-1")) == (1, version)
+        assert rig.docker("exec", "shop-db-1", "sh", "-c", "echo $VERSION") == version
+        wait_for(lambda: not world.ask("/watches?state=running")["items"], lambda: world.run("status").out)
+    assert shop.sql("select count(text) from notes") == "50"

@@ -43,6 +43,7 @@ from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.restoring import cannot_restore
 from fleetwarden.domain.releases.rollback import obsolete
 from fleetwarden.domain.rollouts.coexistence import may_proceed
+from fleetwarden.domain.rollouts.reservations import reserving
 from fleetwarden.ports.intents import IntentRow
 
 
@@ -227,6 +228,17 @@ def rollout_allows(context: PolicyContext, subject: Subject) -> Block | None:
     return busy_with(running, subject.request.kind)
 
 
+def target_unreserved(context: PolicyContext, subject: Subject) -> Block | None:
+    """Another application's rollout may stop the target for its snapshot."""
+    service = context.configuration.last_good_fleet.services.get(subject.request.target)
+    if service is None or not (service.capabilities.stepped and service.capabilities.adopts):
+        return None
+    if (holder := reserving(subject.request, context.tx.outbox.rollouts())) is None:
+        return None
+    reason = f"{holder.id} of {holder.request.target} has reserved {service.name}, whose data it copies"
+    return subject.blocked(Cause.BUSY, reason, ref=holder.id)
+
+
 def busy_with(record: OutboxRecord, kind: str) -> Block:
     """The block that an open record puts on an action of this kind on its target."""
     unknown, target = record.state is OutboxState.RECOVERY_PENDING, record.request.target
@@ -389,6 +401,7 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (target_idle, _S.ADMIT | _S.GRANT | _S.DISPATCH | _S.CLAIM),
     (intent_replaceable, _S.PROPOSE),
     (rollout_allows, _S.ADMIT | _S.PROPOSE | _S.GRANT | _S.DISPATCH | _S.CLAIM),
+    (target_unreserved, _S.ADMIT | _DECIDED | _S.CLAIM),
     (last_call_settled, _S.ADMIT | _DECIDED | _S.CLAIM),
     (evidence_fresh, _ADMIT | _DECIDED),
     (dependencies_ready, _START),

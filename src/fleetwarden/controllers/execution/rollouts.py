@@ -40,6 +40,7 @@ from fleetwarden.domain.rollout_state import Rollout, Stage
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, wait_for
 from fleetwarden.domain.rollouts import settling, steps
 from fleetwarden.domain.rollouts.decisions import halted
+from fleetwarden.domain.rollouts.reservations import has_begun, occupying
 from fleetwarden.domain.rollouts.stalls import stall_of
 from fleetwarden.domain.rollouts.stranded import stranded_services
 from fleetwarden.domain.rollouts.views import Situation, View
@@ -290,6 +291,7 @@ class RolloutController:
             block=turn.service.rollout,
             held=held,
             outage=turn.evidence.outage,
+            occupied=_occupied(tx, record, turn),
             unapproved=unapproved,
             forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
             revert_needs_approval=_revert_needs_approval(context, record, rollout, turn.evidence),
@@ -424,6 +426,16 @@ def _selects_other_workload(record: OutboxRecord, service: Service) -> bool:
     requested, declared = record.request.identity, identity(service)
     same = all(declared.get(name) == requested[name] for name in ("endpoint", "selector") if name in requested)
     return not same or service.substrate != record.request.substrate
+
+
+def _occupied(tx: Tx, record: OutboxRecord, turn: _Turn) -> str:
+    """Describe the action for which the rollout has to wait, since one of the two stops the other's workload."""
+    assert record.rollout is not None
+    companions = record.rollout.reserved or tuple(turn.view.databases)
+    if not turn.service.capabilities.adopts or (has_begun(record.rollout) and not companions):
+        return ""
+    other = occupying(record, companions, tx.outbox.in_state(OutboxState.RUNNING))
+    return "" if other is None else f"waiting for {other.id} of {other.request.target}, which uses the same data"
 
 
 def _excusing_restart(rollout: Rollout, record: OutboxRecord, last: OutboxRecord | None) -> Rollout:

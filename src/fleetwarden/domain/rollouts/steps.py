@@ -32,6 +32,7 @@ from fleetwarden.domain.rollouts.decisions import (
 )
 from fleetwarden.domain.rollouts.jobs import open_job
 from fleetwarden.domain.rollouts.replacement import next_of_replacement, old_is_leaving
+from fleetwarden.domain.rollouts.reservations import has_begun
 from fleetwarden.domain.rollouts.retries import paced
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in, pending_replicas
 
@@ -72,11 +73,21 @@ def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollo
     if rollout.stopped or situation.application.stopped:  # nothing may keep the application from serving again
         situation = replace(situation, held="", unapproved="", outage="")
     viewed = data_states.as_viewed(_counted(rollout, view), view, situation)
-    decision = _decide(viewed, view, situation)
+    decision = _with_reservation(_decide(viewed, view, situation), view, situation)
     if decision.step is None and decision.wait is None:  # only the cleanup after its jobs may be left
         decision = _job_cleanup(decision.rollout, view, situation)
     decision = paced(decision, situation.now)
     return replace(data_states.after_progress(decision.rollout), wait=decision.wait), decision.step
+
+
+def _with_reservation(decision: Decision, view: View, situation: Situation) -> Decision:
+    """Reserve the companions when the stop of the application begins. None of them is stopped during its repair."""
+    rollout = decision.rollout
+    if situation.occupied and decision.step is not None and decision.step.verb is Verb.STOP_DATABASES:
+        return wait_by(rollout, WaitReason.HELD, situation.occupied)
+    if rollout.stage is Stage.STOP and not rollout.reserved:
+        return replace(decision, rollout=replace(rollout, reserved=tuple(sorted(view.databases))))
+    return decision
 
 
 def _counted(rollout: Rollout, view: View) -> Rollout:
@@ -132,6 +143,8 @@ def _between_replicas(rollout: Rollout, relapse: Wait | None, view: View, situat
         return Decision(rollout=rollout, wait=held)
     if not view.prepared:
         return wait_by(rollout, WaitReason.PULL, view.preparing) if view.preparing else step_by(rollout, Verb.PREPARE)
+    if situation.occupied and not (has_begun(rollout) or situation.application.stopped):
+        return wait_by(rollout, WaitReason.HELD, situation.occupied)
     if waiting := pauses.before_next_replica(rollout, relapse, view, situation):
         return waiting
     if situation.unapproved:

@@ -93,6 +93,7 @@ class Situation(Record):
     block: RolloutBlock = RolloutBlock()
     held: str = ""  # why nothing may begin now, such as a freeze
     outage: str = ""  # describes a dependency that is down
+    occupied: str = ""  # describes another action on a workload that the rollout needs for itself
     unapproved: str = ""  # why the next replica requires an approval that the rollout does not have
     forbidden: bool = False  # the policy forbids a halted rollout that has stopped every replica
     revert_needs_approval: bool = False  # a rule forbids its rollback, or its failure may be its database's

@@ -41,7 +41,8 @@ class Companions:
         self._operation, self._rollout, self._endpoint = operation, rollout, operation.endpoint
         application = application_of(operation.call.request)
         self._release = operation.call.key if application is None else application.id
-        self._project = [each for found in self._endpoint.project_of(own).values() for each in found]
+        project = (each for found in self._endpoint.project_of(own).values() for each in found)
+        self._project = [each for each in project if not each.name.endswith((labels.OLD, labels.NEW))]
 
     def _record(self, database: Container) -> Companion | None:
         found = self._endpoint.state.history(database.id).companion
@@ -129,8 +130,10 @@ class Companions:
         _side_by_side(partial(_stop, operation), copied)
 
     def start(self, copied: Sequence[Container]) -> None:
+        """Start only the containers that this release has stopped, and never one that has taken their place."""
         for database in copied:
-            record = self._record(database) or Companion(self._release)
+            if (record := self._record(database)) is None or not record.paused:
+                continue
             recreate.reinstate(self._operation, database)
             recreate.start(self._operation, database.id, record.addresses)
             started_at = (self._endpoint.inventory.inspect(database.id) or database).started_at
