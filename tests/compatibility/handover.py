@@ -7,9 +7,12 @@ from functools import partial
 from tests.compatibility.releases import RELEASES, checkout
 
 
-def upgrade_from(release, world, tmp_path_factory):
-    """Until the returned function is called, `world.up` starts the release's plane, and commands use its CLI."""
-    program = [sys.executable, "-c", "from fleetwarden import cli; cli.main()", "up"]
+def upgrade_from(release, world, tmp_path_factory, prelude=""):
+    """Until the returned function is called, `world.up` starts the release's plane, and commands use its CLI.
+
+    That plane first runs the Python of `prelude`.
+    """
+    program = [sys.executable, "-c", f"{prelude}\nfrom fleetwarden import cli; cli.main()", "up"]
     source = checkout(release, tmp_path_factory) / "src"
     world.env["PYTHONPATH"] = str(source)
     world.up = partial(world.start, program, until="Console ")

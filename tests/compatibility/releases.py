@@ -6,7 +6,14 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASES = {"84207a2": "0.1.0", "76ec8d0f": "0.2.0", "75487431": "0.3.0", "0f54cea1": "0.4.0", "661da4a9": "0.5.0"}
+RELEASES = {
+    "84207a2": "0.1.0",
+    "76ec8d0f": "0.2.0",
+    "75487431": "0.3.0",
+    "0f54cea1": "0.4.0",
+    "661da4a9": "0.5.0",
+    "b954428b": "0.6.0",
+}
 
 
 def checkout(commit, tmp_path_factory, *more):

@@ -305,6 +305,8 @@ def check(expected, port):
             kept = was
             if data == "restored" and name not in SETTLED:
                 kept = {"items": [{"id": item["id"]} for item in was["items"]]} if "items" in was else {}
+            elif data == "restored" and name == "token":  # a restore without the old store suspends every token
+                kept = {"items": [{key: item[key] for key in item.keys() - {"suspended"}} for item in was["items"]]}
             yield from losses(kept, json.loads(cli(f"{line} --json")), f"{data}: {name}")
         cli("ledger verify")
     del os.environ["FLEET_DATA_DIR"]

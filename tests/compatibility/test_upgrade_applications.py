@@ -15,7 +15,7 @@ from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
 
 # ruff: noqa: F811 - the fixtures above
-pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest.mark.deep]
 MEMBERS = ("shop-web-1", "shop-worker-1")
 PATIENT = {"start_period": "300s"}
 WAITS = AWAITS_GO.replace("$$", "$")
@@ -45,7 +45,6 @@ def release_the_start(world, rig, container):
     rig.docker("exec", "--detach", container, "touch", "/data/go")
 
 
-@pytest.mark.deep
 def test_in_the_middle_of_a_copy_both_are_updated_and_can_return_to_the_copy(world, rig, notes, upgrade):
     before = notes.up(worker=True, declared=[with_held_cp(rig, "to/1")])
     notes.push(f"{CONVERTS}; {SERVES}")
@@ -68,7 +67,6 @@ def test_in_the_middle_of_a_copy_both_are_updated_and_can_return_to_the_copy(wor
     assert_both_serve(rig, notes, "1")
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(("then", "state", "version"), OUTCOMES)
 def test_in_the_replacement_of_the_first_member_both_are_updated_or_undone(
     world, rig, notes, upgrade, then, state, version
@@ -84,7 +82,6 @@ def test_in_the_replacement_of_the_first_member_both_are_updated_or_undone(
     assert (notes.on_data(FILES) == before, world.ask("/approvals")["items"]) == (version == "1", [])
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(("then", "state", "version"), OUTCOMES)
 def test_in_the_replacement_of_the_last_member_both_end_on_one_version(
     world, rig, notes, upgrade, then, state, version

@@ -13,9 +13,10 @@ from tests.registries import SERVES
 
 # ruff: noqa: F811 - the fixtures above
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
+WITH_CP = [pytest.param("0f54cea1", marks=pytest.mark.deep), "661da4a9"]  # their copies have the first format
 
 
-@pytest.fixture(params=[pytest.param("0f54cea1", marks=pytest.mark.deep), "661da4a9"])
+@pytest.fixture(params=[*WITH_CP, "b954428b"])
 def release(request):
     return request.param
 
@@ -99,6 +100,7 @@ def held_copier(world, rig, task):
 
 
 @pytest.mark.deep
+@pytest.mark.parametrize("release", WITH_CP)
 def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_snapshot(world, rig, notes, upgrade):
     before = notes.up(declared=[with_held_cp(rig, "to/1")])
     notes.push(f"{CONVERTS}; {SERVES}")
@@ -115,6 +117,7 @@ def test_an_upgrade_in_the_middle_of_a_copy_finishes_the_update_with_a_whole_sna
 
 
 @pytest.mark.deep
+@pytest.mark.parametrize("release", WITH_CP)
 def test_an_upgrade_in_the_middle_of_a_restore_finishes_it(world, rig, notes, upgrade):
     before = notes.up(declared=[with_held_cp(rig, "from/1/.")])
     notes.push(f"{CONVERTS}; exit 3")

@@ -1,4 +1,4 @@
-"""Today's code takes over from 0.5.0 its skips, pauses, waiting reports and unfinished updates on Docker."""
+"""Today's code takes over from a release its skips, pauses, waiting reports and unfinished updates on Docker."""
 
 import json
 from datetime import UTC, datetime, timedelta
@@ -24,9 +24,9 @@ from tests.webhook import webhook  # noqa: F401 (a fixture)
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
 
 
-@pytest.fixture
-def upgrade(world, tmp_path_factory):
-    return upgrade_from("661da4a9", world, tmp_path_factory)
+@pytest.fixture(params=[pytest.param("661da4a9", marks=pytest.mark.deep), "b954428b"])
+def upgrade(request, world, tmp_path_factory):
+    return upgrade_from(request.param, world, tmp_path_factory)
 
 
 def test_a_skip_and_a_pause_still_hold_their_updates(world, rig, registry, tmp_path, upgrade):
