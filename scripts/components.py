@@ -76,6 +76,10 @@ def rigs_usable() -> bool:
     return subprocess.run([unshare, "--net", "--mount", "true"], capture_output=True, check=False).returncode == 0
 
 
+def fuse_usable() -> bool:
+    return rigs_usable() and Path("/dev/fuse").exists()
+
+
 def rig_program(name: str) -> Path | None:
     """A program, where a rig can run it.  The rigs' images need the static busybox."""
     tools = all(map(_on_path, ("busybox", "tini", "ip", "pgrep"))) and rigs_usable()
@@ -117,6 +121,14 @@ COMPONENTS = {
             packages=("pgbouncer",),
             elsewhere="pgbouncer on PATH",
             find=lambda: _on_path("pgbouncer") or _on_path("/usr/sbin/pgbouncer"),
+        ),
+        Component(
+            name="bindfs",
+            used_for="restores on shares that refuse chmod or chown",
+            packages=("bindfs",),
+            elsewhere="bindfs on PATH, and root with /dev/fuse",
+            find=lambda: _on_path("bindfs") if fuse_usable() else None,
+            usable=fuse_usable,
         ),
         Component(
             name="prometheus",

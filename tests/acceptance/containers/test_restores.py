@@ -119,7 +119,7 @@ def test_a_writer_that_reaches_the_data_by_another_path_holds_the_update(world, 
 def test_a_folder_that_could_not_be_restored_holds_the_update(world, rig, notes, tmp_path):
     with mounted_on_the_host(rig, tmp_path / "files/media", "ro"):
         notes.up(["/files"], mounts=[f"{tmp_path}/files:/files"])
-        assert "could not write files of the owner 0:0 to /files/media" in hold_of(world, rig, notes)
+        assert "owner 0:0 and the mode 1777 to /files/media" in hold_of(world, rig, notes)
 
 
 @pytest.mark.deep

@@ -133,6 +133,11 @@ class Mounts:
     def bind(self, source, point):
         self._mount("--bind", source, point)
 
+    def share(self, folder, *options):
+        """Mount a folder over itself, with the restrictions of these options of bindfs."""
+        subprocess.run(["bindfs", *options, folder, folder], check=True, capture_output=True)
+        self.points.append(folder)
+
     def _mount(self, *words):
         subprocess.run(["mount", *words], check=True, capture_output=True)
         self.points.append(Path(words[-1]))

@@ -386,7 +386,7 @@ def test_a_comparison_ignores_times(copier, change, differing):
 def test_a_read_only_mount_below_the_folder_is_refused_if_declared_and_else_left_out(copier):
     copier.mounts.tmpfs(copier.data / "media", 1, "ro")
     code, errors = copier.run("stage")
-    assert (code, "could not write files of the owner 0:0 to /data/media" in errors) == (1, True), errors
+    assert (code, "owner 0:0 and the mode 1777 to /data/media" in errors) == (1, True), errors
     copier.job["declared"] = False
     copier.take_snapshot()
     assert copier.report.left_out == {"/data/media": "unfaithful"}

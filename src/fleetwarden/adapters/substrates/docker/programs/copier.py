@@ -233,10 +233,18 @@ def _inode(path: str) -> int | None:
 
 
 def _complete(
-    job: Job, folders: Sequence[Folder], target: Copy, earlier: Copy | None, *, beside_writers: bool = False
+    job: Job,
+    folders: Sequence[Folder],
+    target: Copy,
+    earlier: Copy | None,
+    *,
+    beside_writers: bool = False,
+    sets_aside: bool = False,
 ) -> None:
     """Make a last pass over all folders, and mark the copy as complete."""
-    passes = [Pass(folder, target, earlier) for folder in folders]  # they share one beginning
+    passes = [
+        Pass(folder, target, earlier, trusts_earlier=sets_aside) for folder in folders
+    ]  # they share one beginning
     for last in passes if beside_writers else ():
         last.trust_signatures()
     is_vital = bool if job["declared"] else is_of_database
@@ -254,13 +262,13 @@ def _complete(
 # Restores
 
 
-def _source(job: Job, folders: Sequence[Folder], *, verify: bool) -> Copy:
+def _source(job: Job, folders: Sequence[Folder], *, verify: bool, changed_only: bool = False) -> Copy:
     """Return the snapshot to restore, and limit the folders to its scope."""
     source = Copy(job["source"])
     if not (job["source"] and source.has("complete")):
         raise Failure("the snapshot was removed, or is incomplete", NO_SOURCE)
     source.apply_scopes(folders)
-    if verify and (damaged := source.damage(folders)):
+    if verify and (damaged := source.damage(folders, changed_only=changed_only)):
         raise Failure(f"the snapshot is damaged: its copy of {damaged} is missing or was changed", NO_SOURCE)
     for folder in folders:
         if source.read(f"{folder.number}.place") not in (None, folder.real.removeprefix("data/") + "\n"):
@@ -313,7 +321,7 @@ def _postgresql_major(root: str) -> int:
 
 
 def _prove_fit(folder: Folder, stored: Sequence[os.stat_result]) -> None:
-    owners = set(itertools.islice({(each.st_uid, each.st_gid) for each in stored}, selection.OWNERS_MAX))
+    owners = set(itertools.islice(set(map(files.access, stored)), selection.OWNERS_MAX))
     for point in filter(lambda point: not point or folder.scope.includes(point), folder.mount_points()):
         if cause := selection.unrestorable(folder, point, {os.stat(folder.real).st_dev: owners}):
             raise Failure(cause)
@@ -329,7 +337,7 @@ def restore(job: Job) -> None:
     has_begun = aside.has("complete")
     try:
         folders = _folders(job)
-        source = _source(job, folders, verify=not (has_begun or job["verified"]))
+        source = _source(job, folders, verify=not (has_begun or job["verified"]), changed_only=True)
         if in_use := [folder.name(path) for folder in folders for path in _open_databases(folder)]:
             raise Failure(f"another program has {in_use[0]} open: stop that program")
         _set_aside(job, folders, aside, source)
@@ -356,7 +364,7 @@ def _set_aside(job: Job, folders: Sequence[Folder], aside: Copy, source: Copy) -
             differing = sum(1 for folder in folders for _ in differences(folder, source))
             left_out = source.about().get("left_out", {})
             aside.record_scopes(folders, left_out=left_out, differing=differing, at_ns=time.time_ns())
-            _complete(job, folders, aside, source)
+            _complete(job, folders, aside, source, sets_aside=True)
 
 
 def _cut_off(mounted: Sequence[str], source: Copy) -> Iterator[str]:

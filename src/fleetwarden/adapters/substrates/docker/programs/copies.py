@@ -16,13 +16,20 @@ import json
 import os
 import sqlite3
 import stat
-from collections.abc import Collection, Iterable, Sequence
-from contextlib import closing
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import closing, nullcontext
 from functools import cached_property
 from typing import Any, NamedTuple
 
 from fleetwarden.adapters.substrates.docker.programs import files
-from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scope, entry_at, joined, walk
+from fleetwarden.adapters.substrates.docker.programs.folders import (
+    Folder,
+    Scope,
+    entry_at,
+    joined,
+    opened_if_folder,
+    within,
+)
 
 _SCHEMA = """
     PRAGMA journal_mode = OFF;
@@ -128,6 +135,19 @@ class Copy:
         assert self._manifest is not None
         self._manifest.execute("REPLACE INTO entries VALUES (?, ?, ?, ?, ?, ?, ?)", (*_key(path), *row))
 
+    def put_shared(self, parent: str, rows: Mapping[str, Row]) -> None:
+        """Record files of one folder, by name, that take no space because an earlier copy has them."""
+        assert self._manifest is not None
+        values = ((os.fsencode(parent), os.fsencode(name), *row[:-1]) for name, row in sorted(rows.items()))
+        self._manifest.executemany("REPLACE INTO entries VALUES (?, ?, ?, ?, ?, ?, 0)", values)
+
+    def unchanged(self, parent: str, live: int | None) -> set[str]:
+        """Return the names of the files in an open live folder that have not changed since they were copied."""
+        if live is None or self._manifest is None:
+            return set()
+        known = ((os.fsdecode(name), signature) for name, signature in self.signatures(parent).items())
+        return {name for name, signature in known if files.is_unchanged(live, name, signature)}
+
     def forget(self, path: str) -> None:
         """Remove the rows of an entry and of all below it."""
         assert self._manifest is not None
@@ -146,29 +166,39 @@ class Copy:
             with closing(database):
                 database.commit()
 
-    def damage(self, folders: Sequence[Folder]) -> str:
-        """Return the service's path of the first entry that is not as its manifest says, or ""."""
+    def damage(self, folders: Sequence[Folder], *, changed_only: bool = False) -> str:
+        """Return the service's path of the first entry that is not as its manifest says, or "".
+
+        `changed_only` skips the files that are unchanged in the live data, since a restore does not read those.
+        """
         if not self.has("scope.json"):
             return ""
         for folder in (each for each in folders if not each.scope.is_empty):
             if not (self.has(folder.number) and self.has("manifest.db")):
                 return folder.name()
-            with entry_at(self.path(folder.number)) as root:
-                for path, entry, status in walk(root, Scope({})):
-                    if name := self._damage_of(joined(folder.number, path), entry, status):
-                        return folder.name(name.partition("/")[2])
+            has_live = changed_only and os.path.lexists(folder.real)
+            with (
+                entry_at(self.path(folder.number)) as root,
+                entry_at(folder.real) if has_live else nullcontext() as live,
+            ):
+                if name := self._damage_of(folder.number, root, live):
+                    return folder.name(name.partition("/")[2])
         return ""
 
-    def _damage_of(self, path: str, entry: files.Entry, status: os.stat_result) -> str:
-        row = self.row(path)
-        if row is None or row.metadata != files.metadata(entry, status):
+    def _damage_of(self, path: str, entry: files.Entry, live: files.Entry | None) -> str:
+        row, status = self.row(path), entry.status()
+        if row is None or status is None or row.metadata != files.metadata(entry, status):
             return path
         if stat.S_ISREG(status.st_mode) and row.checksum != files.checksum(entry):
             return path
-        if stat.S_ISDIR(status.st_mode):
-            with entry.opened() as folder:
-                return _first_missing(path, self.signatures(path), os.listdir(folder))
-        return ""
+        if not stat.S_ISDIR(status.st_mode):
+            return ""
+        with entry.opened() as folder, opened_if_folder(live) as present:
+            names = os.listdir(folder)
+            for name in sorted(set(names) - self.unchanged(path, present)):
+                if damaged := self._damage_of(joined(path, name), files.Entry(folder, name), within(present, name)):
+                    return damaged
+        return _first_missing(path, self.signatures(path), names)
 
 
 def _first_missing(parent: str, recorded: Collection[bytes], present: Iterable[str]) -> str:

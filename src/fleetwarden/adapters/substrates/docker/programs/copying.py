@@ -12,37 +12,29 @@ import errno
 import os
 import stat
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker.programs import files
 from fleetwarden.adapters.substrates.docker.programs.copies import Copy, Row
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure
 from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
-from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined, opened_if_folder
 
 TRUSTED_FILE_SYSTEMS = ("ext4", "xfs")
 TIMESTAMP_NS = 2 * 10**9
 _REPLACED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EISDIR, errno.EINVAL, errno.ENXIO, errno.ENODATA)
 
 
-@contextmanager
-def opened_if_folder(entry: Entry | None) -> Iterator[int | None]:
-    if entry is None or kind(entry.status()) != stat.S_IFDIR:
-        yield None
-    else:
-        with entry.opened() as folder:
-            yield folder
-
-
 class Pass:
     """Copies `folder` into `copy`, and shares the files that `earlier` has too.
 
     `disturbed` collects the paths that were changed during the pass, so the copy may not be of one moment.
+    If it `trusts_earlier`, a file that has not changed since the earlier copy is shared without being read.
     """
 
-    def __init__(self, folder: Folder, copy: Copy, earlier: Copy | None) -> None:
+    def __init__(self, folder: Folder, copy: Copy, earlier: Copy | None, *, trusts_earlier: bool = False) -> None:
         self._folder, self._copy, self._earlier = folder, copy, earlier
+        self._trusted_copy = earlier if trusts_earlier else None
         self._began_ns = time.time_ns()
         self._trusted_devices: set[int] = set()
         self._first_names: dict[tuple[int, int], str] = {}  # by live inode with several names: its path in the copy
@@ -76,6 +68,7 @@ class Pass:
 
     def _visit(self, live: Entry, target: Entry, earlier: Entry | None, path: str, known: str | None) -> None:
         """`known` is the entry's signature in the manifest, or None if the copy lacks the entry."""
+        self._folder.check_depth(path)
         try:
             status = live.status()
             if status is None:
@@ -97,15 +90,19 @@ class Pass:
         if known is None or kind(target.status()) != stat.S_IFDIR:
             self._drop(target, path)
             os.mkdir(target.name, 0o700, dir_fd=target.folder)
-        recorded = self._copy.signatures(joined(self._folder.number, path))
+        own = joined(self._folder.number, path)
+        recorded = self._copy.signatures(own)
         with (
             live.opened(os.O_RDONLY | os.O_DIRECTORY) as source,
             target.opened() as folder,
             opened_if_folder(earlier) as before,
         ):
-            for name in self._folder.scope.names(path, source):
+            names = self._folder.scope.names(path, source)
+            if before is not None and not recorded:
+                names = self._share_unchanged(names, source, before, folder, own)
+            for name in names:
                 signature = recorded.pop(os.fsencode(name), None)
-                if not (signature and self._is_plainly_unchanged(source, name, signature)):
+                if not files.is_unchanged(source, name, signature):
                     shared = None if before is None else Entry(before, name)
                     self._visit(Entry(source, name), Entry(folder, name), shared, joined(path, name), signature)
             for name in map(os.fsdecode, recorded):
@@ -115,14 +112,18 @@ class Pass:
             files.apply_metadata(live, status, target)
             self._record(live, status, target, path, 0, kb=4)
 
-    @staticmethod
-    def _is_plainly_unchanged(folder: int, name: str, signature: str) -> bool:
-        """The short path for most entries of a last pass: a file with one name whose signature still holds."""
-        try:
-            status = os.lstat(name, dir_fd=folder)
-        except FileNotFoundError:
-            return False
-        return status.st_nlink == 1 and stat.S_ISREG(status.st_mode) and files.signature(status) == signature
+    def _share_unchanged(self, names: list[str], live: int, earlier: int, target: int, parent: str) -> list[str]:
+        """Link the files of one folder that are as a trusted earlier copy has them, and return the other names."""
+        if self._trusted_copy is None:
+            return names
+        rows, shared = self._trusted_copy.rows(parent), set()
+        for name in names:
+            if (row := rows.get(name)) is not None and files.is_unchanged(live, name, row.signature):
+                with suppress(OSError):  # the earlier copy is in another volume, or has lost the file
+                    Entry(target, name).link_to(Entry(earlier, name))
+                    shared.add(name)
+        self._copy.put_shared(parent, {name: rows[name] for name in shared})
+        return [name for name in names if name not in shared]
 
     def _visit_file(
         self, live: Entry, status: os.stat_result, target: Entry, earlier: Entry | None, path: str, known: str | None

@@ -11,7 +11,7 @@ import os
 import signal
 import stat
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
@@ -19,7 +19,10 @@ CHUNK = 65_536
 _ZEROS = bytes(CHUNK)
 _FICLONE = 0x40049409
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
-_HOST_ATTRIBUTES = ("security.selinux", "security.ima", "security.evm")  # the kernel sets these for each place
+_CREATE = os.O_RDWR | os.O_CREAT | os.O_EXCL
+# The other attributes of `security.` belong to the host or its file server, and the copier may not write them.
+_COPIED_ATTRIBUTES = ("user.", "system.posix_acl", "security.capability")
+_PROBE_NS = 10**18
 
 
 class Entry(NamedTuple):
@@ -43,7 +46,7 @@ class Entry(NamedTuple):
 
     @contextmanager
     def opened(self, flags: int = _READ) -> Iterator[int]:
-        descriptor = os.open(self.name, flags | os.O_NOFOLLOW, 0o600, dir_fd=self.folder)
+        descriptor = os.open(self.name, flags | os.O_NOFOLLOW, dir_fd=self.folder)
         try:
             yield descriptor
         finally:
@@ -51,6 +54,21 @@ class Entry(NamedTuple):
 
     def link_to(self, existing: Entry) -> None:
         os.link(existing.name, self.name, src_dir_fd=existing.folder, dst_dir_fd=self.folder, follow_symlinks=False)
+
+    def replace_with(self, other: Entry) -> None:
+        os.rename(other.name, self.name, src_dir_fd=other.folder, dst_dir_fd=self.folder)
+
+
+class Access(NamedTuple):
+    """An entry's owner, and its type and permissions."""
+
+    user: int
+    group: int
+    mode: int
+
+
+def access(status: os.stat_result) -> Access:
+    return Access(status.st_uid, status.st_gid, status.st_mode)
 
 
 def kind(status: os.stat_result | None) -> int:
@@ -61,6 +79,17 @@ def kind(status: os.stat_result | None) -> int:
 def signature(status: os.stat_result) -> str:
     """Return what every change of an entry changes. A program cannot put the ctime back."""
     return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
+
+
+def is_unchanged(folder: int, name: str, known: str | None) -> bool:
+    """The short path for most entries: whether this is a file with one name whose signature still holds."""
+    if not known:
+        return False
+    try:
+        status = os.lstat(name, dir_fd=folder)
+    except FileNotFoundError:
+        return False
+    return status.st_nlink == 1 and stat.S_ISREG(status.st_mode) and signature(status) == known
 
 
 def metadata(entry: Entry, status: os.stat_result) -> str:
@@ -80,22 +109,70 @@ def _attributes(entry: Entry) -> dict[str, bytes]:
         if error.errno != errno.ENOTSUP:
             raise
         return {}
-    own = (name for name in names if name.startswith(("user.", "system.posix_acl", "security.")))
-    return {name: os.getxattr(entry.path, name, follow_symlinks=False) for name in own if name not in _HOST_ATTRIBUTES}
+    copied = (name for name in names if name.startswith(_COPIED_ATTRIBUTES))
+    return {name: os.getxattr(entry.path, name, follow_symlinks=False) for name in copied}
 
 
 def apply_metadata(source: Entry, status: os.stat_result, target: Entry) -> None:
-    """Give the target the source's owner, attributes, mode and time. A change of owner clears the set-id bits."""
-    os.chown(target.name, status.st_uid, status.st_gid, dir_fd=target.folder, follow_symlinks=False)
-    if not stat.S_ISLNK(status.st_mode):
-        wanted = _attributes(source)
-        for name in _attributes(target).keys() - wanted.keys():
+    """Give the target the source's owner, attributes, mode and time."""
+    attributes = {} if stat.S_ISLNK(status.st_mode) else _attributes(source)
+    _set_metadata(target, access(status), attributes, (status.st_atime_ns, status.st_mtime_ns))
+
+
+def _set_metadata(target: Entry, wanted: Access, attributes: Mapping[str, bytes], times_ns: tuple[int, int]) -> None:
+    """Change only what is wrong: a share may refuse `chown` or `chmod`, or drop a file's ACL at a `chmod`.
+
+    The order matters. A change of owner clears the set-id bits and capabilities, and an ACL changes the mode.
+    """
+    present = os.lstat(target.name, dir_fd=target.folder)
+    if (present.st_uid, present.st_gid) != (wanted.user, wanted.group):
+        os.chown(target.name, wanted.user, wanted.group, dir_fd=target.folder, follow_symlinks=False)
+    if not stat.S_ISLNK(wanted.mode):
+        existing = _attributes(target)
+        for name in existing.keys() - attributes.keys():
             os.removexattr(target.path, name, follow_symlinks=False)
-        for name, value in wanted.items():
+        for name, value in attributes.items() - existing.items():
             os.setxattr(target.path, name, value, follow_symlinks=False)
-        os.chmod(target.name, stat.S_IMODE(status.st_mode), dir_fd=target.folder)
-    times = (status.st_atime_ns, status.st_mtime_ns)
-    os.utime(target.name, ns=times, dir_fd=target.folder, follow_symlinks=False)
+        if os.lstat(target.name, dir_fd=target.folder).st_mode != wanted.mode:
+            os.chmod(target.name, stat.S_IMODE(wanted.mode), dir_fd=target.folder)
+    os.utime(target.name, ns=times_ns, dir_fd=target.folder, follow_symlinks=False)
+
+
+def make(target: Entry, mode: int, device: int = 0) -> None:
+    """Make an empty entry that is no link. It has its permissions from the start, so that it needs no `chmod`."""
+    permissions, mask = mode & 0o1777, os.umask(0)
+    try:
+        if stat.S_ISDIR(mode):
+            os.mkdir(target.name, permissions, dir_fd=target.folder)
+        elif stat.S_ISREG(mode):
+            os.close(os.open(target.name, _CREATE, permissions, dir_fd=target.folder))
+        else:
+            os.mknod(target.name, stat.S_IFMT(mode) | permissions, device, dir_fd=target.folder)
+    finally:
+        os.umask(mask)
+
+
+def can_write_back(probe: Entry, wanted: Access) -> bool:
+    """Whether a restore's calls can make such an entry in the probe's folder. A file stands in for a link or pipe."""
+    if not stat.S_ISDIR(wanted.mode):
+        permissions = 0o644 if stat.S_ISLNK(wanted.mode) else stat.S_IMODE(wanted.mode)
+        wanted = wanted._replace(mode=stat.S_IFREG | permissions)
+    partial = probe._replace(name=f"{probe.name}-partial")
+    try:
+        remove(partial)
+        remove(probe)
+        make(partial, wanted.mode)
+        _set_metadata(partial, wanted, {}, (0, _PROBE_NS))
+        probe.replace_with(partial)
+        with probe.opened(os.O_RDWR if stat.S_ISREG(wanted.mode) else _READ) as descriptor:
+            status = os.fstat(descriptor)
+    except OSError:
+        return False
+    finally:
+        for entry in (partial, probe):
+            with suppress(OSError):
+                remove(entry)
+    return (access(status), status.st_mtime_ns) == (wanted, _PROBE_NS)
 
 
 def _offsets(*descriptors: int) -> Iterable[int]:
@@ -161,13 +238,13 @@ def same_content(one: Entry, status: os.stat_result, other: Entry) -> bool:
 def create(source: Entry, status: os.stat_result, target: Entry) -> int:
     """Copy an entry that is no folder to a free name, and return its checksum."""
     total = 0
-    if stat.S_ISREG(status.st_mode):
-        with source.opened() as reading, target.opened(os.O_RDWR | os.O_CREAT | os.O_EXCL) as writing:
-            total = _checksum(writing) if _cloned(reading, writing, status) else _fill(reading, writing, status)
-    elif stat.S_ISLNK(status.st_mode):
+    if stat.S_ISLNK(status.st_mode):
         os.symlink(source.target(), target.name, dir_fd=target.folder)
     else:
-        os.mknod(target.name, status.st_mode, status.st_rdev, dir_fd=target.folder)
+        make(target, status.st_mode, status.st_rdev)
+    if stat.S_ISREG(status.st_mode):
+        with source.opened() as reading, target.opened(os.O_RDWR) as writing:
+            total = _checksum(writing) if _cloned(reading, writing, status) else _fill(reading, writing, status)
     apply_metadata(source, status, target)
     return total
 
@@ -181,9 +258,13 @@ def _cloned(reading: int, writing: int, status: os.stat_result) -> bool:
     return False
 
 
+def _is_sparse(status: os.stat_result) -> bool:
+    return status.st_blocks * 512 < status.st_size
+
+
 def _fill(reading: int, writing: int, status: os.stat_result) -> int:
     """Write a new file of exactly the size in `status`, even if its source is changing. A sparse file stays sparse."""
-    total, is_sparse = 0, status.st_blocks * 512 < status.st_size
+    total, is_sparse = 0, _is_sparse(status)
     for offset in _offsets(reading):
         if offset >= status.st_size:
             break
@@ -216,6 +297,30 @@ def patch(source: Entry, status: os.stat_result, target: Entry) -> int:
         os.ftruncate(writing, status.st_size)
     apply_metadata(source, status, target)
     return change
+
+
+def overwrite(source: Entry, status: os.stat_result, target: Entry) -> None:
+    """Make an existing file equal to its source. It keeps its inode, and so its mounts and the host's own ACLs."""
+    if not (_is_sparse(status) or _is_sparse(os.lstat(target.path))):
+        patch(source, status, target)
+        return
+    with source.opened() as reading, target.opened(os.O_RDWR) as writing:
+        os.ftruncate(writing, 0)  # a patch would neither open nor fill holes
+        _fill(reading, writing, status)
+    apply_metadata(source, status, target)
+
+
+def is_half_overwritten(target: Entry, source: Entry, before: Entry) -> bool:
+    """Whether each chunk of a file begins as the source's, and goes on as it was `before`."""
+    with target.opened() as present, source.opened() as new, before.opened() as old:
+        for offset in _offsets(present):
+            chunk, wanted, earlier = (os.pread(each, CHUNK, offset) for each in (present, new, old))
+            if not wanted.startswith(chunk) and chunk != earlier:
+                common = range(min(len(chunk), len(wanted)))
+                written = next((at for at in common if chunk[at] != wanted[at]), len(common))
+                if chunk[written:] != earlier[written:]:
+                    return False
+    return True
 
 
 def remove(entry: Entry) -> None:

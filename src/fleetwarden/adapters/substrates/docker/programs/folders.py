@@ -14,6 +14,7 @@ from typing import Any
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure
 from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
 
+DEPTH_MAX = 250  # a walk has three open folders and two stack frames for each level, and about 1,000 of each
 _ESCAPED = re.compile(r"\\([0-7]{3})")
 
 
@@ -37,6 +38,19 @@ def entry_at(path: str) -> Iterator[Entry]:
         yield Entry(descriptor, name)
     finally:
         os.close(descriptor)
+
+
+@contextmanager
+def opened_if_folder(entry: Entry | None) -> Iterator[int | None]:
+    if entry is None or kind(entry.status()) != stat.S_IFDIR:
+        yield None
+    else:
+        with entry.opened() as folder:
+            yield folder
+
+
+def within(folder: int | None, name: str) -> Entry | None:
+    return None if folder is None else Entry(folder, name)
 
 
 class Scope:
@@ -103,6 +117,11 @@ class Folder:
         """Return the service's name for a path within the folder."""
         return self._destination + joined(self.real, path).removeprefix(self._mount)
 
+    def check_depth(self, path: str) -> None:
+        if path.count("/") >= DEPTH_MAX:
+            top = self.name("/".join(path.split("/")[:2]))
+            raise Failure(f"{top} has folders that are nested more than {DEPTH_MAX} deep: flatten or remove them")
+
     def mount_points(self) -> dict[str, str]:
         """Return the type of the folder's file system, and of each one that is mounted within it, by path."""
         table, root = mount_table(), os.path.abspath(self.real)
@@ -115,7 +134,9 @@ class Folder:
         start = joined(self.real, path)
         if os.path.lexists(start):
             with entry_at(start) as root:
-                yield from walk(root, self.scope, path)
+                for found in walk(root, self.scope, path):
+                    self.check_depth(found[0])
+                    yield found
 
 
 def walk(entry: Entry, scope: Scope, path: str = "") -> Iterator[tuple[str, Entry, os.stat_result]]:

@@ -1,9 +1,11 @@
 """Compare a folder of live data with its snapshot, and put back the entries that differ.
 
-A restore can be killed and run again. It removes an entry only if the set-aside copy has that entry, and gives a new
-file its name only once it is whole. So whatever is in neither copy was written by somebody else, and is left alone.
+A restore can be killed and run again. It changes an entry only if the set-aside copy has that entry. It writes into a
+file that has one name, so that the file keeps its ACL, and replaces any other by a rename once the new one is whole.
+So whatever is in neither copy was written by somebody else, and is left alone.
 """
 
+import errno
 import os
 import stat
 from collections.abc import Collection, Iterator
@@ -11,18 +13,23 @@ from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker.programs import files
 from fleetwarden.adapters.substrates.docker.programs.copies import Copy
-from fleetwarden.adapters.substrates.docker.programs.copying import opened_if_folder
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure
 from fleetwarden.adapters.substrates.docker.programs.files import Entry, kind
-from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined
+from fleetwarden.adapters.substrates.docker.programs.folders import Folder, entry_at, joined, opened_if_folder, within
 
 PARTIAL = ".fleetwarden-restore"  # the name of a file while it is written
-OVERWRITING = "overwriting"  # in the set-aside copy: a mounted file may be half written
+OVERWRITING = "overwriting"  # in the set-aside copy: a file may be half written
 
 
 def _names(folder: Folder, path: str, *descriptors: int | None) -> list[str]:
     listed = (folder.scope.names(path, each) for each in descriptors if each is not None)
     return sorted({name for names in listed for name in names})
+
+
+def _names_to_compare(folder: Folder, snapshot: Copy, path: str, live: int | None, stored: int | None) -> list[str]:
+    """Leave out the files that have not changed since the snapshot, so that each costs only one system call."""
+    unchanged = snapshot.unchanged(joined(folder.number, path), live)
+    return [name for name in _names(folder, path, live, stored) if name not in unchanged]
 
 
 def _has_content_of(live: Entry, status: os.stat_result, stored: Entry, copy: Copy, path: str) -> bool:
@@ -38,18 +45,19 @@ def differences(folder: Folder, snapshot: Copy) -> Iterator[tuple[str, int]]:
     """
 
     def visit(live: Entry | None, stored: Entry | None, path: str) -> Iterator[tuple[str, int]]:
+        folder.check_depth(path)
         now, then = live and live.status(), stored and stored.status()
         if {kind(now), kind(then)} <= {0, stat.S_IFSOCK}:
             return
         if live is None or stored is None or now is None or then is None:
             yield path, now.st_blocks // 2 if now else 0
-        elif _access(now) != _access(then) or not _has_content_of(
+        elif files.access(now) != files.access(then) or not _has_content_of(
             live, now, stored, snapshot, joined(folder.number, path)
         ):
             yield path, now.st_blocks // 2
         with opened_if_folder(live) as left, opened_if_folder(stored) as right:
-            for name in _names(folder, path, left, right):
-                yield from visit(_within(left, name), _within(right, name), joined(path, name))
+            for name in _names_to_compare(folder, snapshot, path, left, right):
+                yield from visit(within(left, name), within(right, name), joined(path, name))
 
     if folder.scope.is_empty:
         return
@@ -58,14 +66,6 @@ def differences(folder: Folder, snapshot: Copy) -> Iterator[tuple[str, int]]:
         return
     with entry_at(folder.real) as live, entry_at(snapshot.path(folder.number)) as stored:
         yield from visit(live, stored, "")
-
-
-def _access(status: os.stat_result) -> tuple[int, int, int]:
-    return status.st_mode, status.st_uid, status.st_gid
-
-
-def _within(folder: int | None, name: str) -> Entry | None:
-    return None if folder is None else Entry(folder, name)
 
 
 class Restore:
@@ -109,13 +109,13 @@ class Restore:
 
     def _restore_folder(self, live: Entry, stored: Entry, then: os.stat_result, aside: Entry | None, path: str) -> None:
         with suppress(FileExistsError):
-            os.mkdir(live.name, 0o700, dir_fd=live.folder)
+            files.make(live, then.st_mode)
         with live.opened() as folder, stored.opened() as source, opened_if_folder(aside) as kept:
             files.remove(Entry(folder, PARTIAL))
-            names = _names(self._folder, path, folder, source)
+            names = _names_to_compare(self._folder, self._snapshot, path, folder, source)
             wanted = set(os.listdir(source))
             for name in sorted(names, key=wanted.__contains__):  # removals first, to make room
-                self._visit(Entry(folder, name), Entry(source, name), _within(kept, name), joined(path, name))
+                self._visit(Entry(folder, name), Entry(source, name), within(kept, name), joined(path, name))
         if files.metadata(live, os.lstat(live.path)) != files.metadata(stored, then):
             files.apply_metadata(stored, then, live)
 
@@ -126,25 +126,29 @@ class Restore:
         is_linked = then.st_nlink > 1 if row is None else row.linked
         first = self._first_names.get(then.st_ino) if is_linked else None
         is_mounted = not path or joined(self._folder.real, path) in self._mounted
-        if now is not None and is_mounted and kind(now) == kind(then) == stat.S_IFREG:
+        is_file = kind(now) == kind(then) == stat.S_IFREG
+        if now is not None and is_file and (is_mounted or (now.st_nlink == 1 and first is None)):
             self._overwrite(live, now, stored, then, aside, path)
         elif first is not None:
-            if now is not None and os.path.samestat(now, os.lstat(first)):
-                return
-            if self._is_intact(live, now, stored, then, own) or self._remove(live, aside, path):
-                files.remove(live)
-                with suppress(FileExistsError):
-                    os.link(first, live.name, dst_dir_fd=live.folder, follow_symlinks=False)
+            if now is None or not os.path.samestat(now, os.lstat(first)):
+                os.link(first, PARTIAL, dst_dir_fd=live.folder, follow_symlinks=False)
+                self._put_in_place(live, stored, aside, path)
         elif not self._stays(live, now, stored, then, own):
-            if not (self._is_intact(live, now, stored, then, own) or self._remove(live, aside, path)):
-                return
-            files.remove(live)
-            files.create(stored, then, partial := Entry(live.folder, PARTIAL))
-            if live.status() is None:  # else a writer has just created it
-                os.rename(PARTIAL, live.name, src_dir_fd=live.folder, dst_dir_fd=live.folder)
-            files.remove(partial)
+            files.create(stored, then, Entry(live.folder, PARTIAL))
+            self._put_in_place(live, stored, aside, path)
         if is_linked:
             self._first_names.setdefault(then.st_ino, joined(self._folder.real, path))
+
+    def _put_in_place(self, live: Entry, stored: Entry, aside: Entry | None, path: str) -> None:
+        """Give the partial file its name, unless that has content which no copy has."""
+        now, partial = live.status(), Entry(live.folder, PARTIAL)
+        if now is None or kind(now) in (stat.S_IFDIR, stat.S_IFSOCK):
+            is_free = self._remove(live, aside, path)
+        else:
+            is_free = self._is_in_a_copy(live, now, stored, aside, path)
+        if is_free:
+            live.replace_with(partial)
+        files.remove(partial)
 
     def _is_intact(
         self, live: Entry, now: os.stat_result | None, stored: Entry, then: os.stat_result, own: str
@@ -167,13 +171,30 @@ class Restore:
     def _overwrite(
         self, live: Entry, now: os.stat_result, stored: Entry, then: os.stat_result, aside: Entry | None, path: str
     ) -> None:
-        """Restore a file in place, so that its mount stays valid."""
-        self._claimed.add((now.st_dev, now.st_ino))
+        if now.st_nlink > 1:
+            self._claimed.add((now.st_dev, now.st_ino))
         if self._is_intact(live, now, stored, then, joined(self._folder.number, path)):
             return
-        if self._resumes_overwrite or self._is_set_aside(live, now, aside, path):
+        if not (self._is_in_a_copy(live, now, stored, aside, path) or self._was_interrupted(live, stored, aside)):
+            return
+        if not self._aside.has(OVERWRITING):
             self._aside.write(OVERWRITING)
-            files.patch(stored, then, live)
+        try:
+            files.overwrite(stored, then, live)
+        except OSError as error:
+            if error.errno != errno.ETXTBSY:  # another container runs this program
+                raise
+            files.create(stored, then, Entry(live.folder, PARTIAL))
+            self._put_in_place(live, stored, aside, path)
+
+    def _was_interrupted(self, live: Entry, stored: Entry, aside: Entry | None) -> bool:
+        if not self._resumes_overwrite or aside is None or kind(aside.status()) != stat.S_IFREG:
+            return False
+        return files.is_half_overwritten(live, stored, aside)
+
+    def _is_in_a_copy(self, live: Entry, now: os.stat_result, stored: Entry, aside: Entry | None, path: str) -> bool:
+        own = joined(self._folder.number, path)
+        return self._is_set_aside(live, now, aside, path) or _has_content_of(live, now, stored, self._snapshot, own)
 
     def _is_set_aside(self, live: Entry, now: os.stat_result, aside: Entry | None, path: str) -> bool:
         own = joined(self._folder.number, path)
@@ -186,7 +207,7 @@ class Restore:
         if stat.S_ISDIR(now.st_mode):
             with live.opened() as folder, opened_if_folder(aside) as kept:
                 for name in _names(self._folder, path, folder):
-                    self._remove(Entry(folder, name), _within(kept, name), joined(path, name))
+                    self._remove(Entry(folder, name), within(kept, name), joined(path, name))
             with suppress(OSError):  # it is a mount point or not empty, which the comparison reports afterwards
                 os.rmdir(live.name, dir_fd=live.folder)
         elif stat.S_ISSOCK(now.st_mode) or self._is_set_aside(live, now, aside, path):

@@ -18,7 +18,7 @@ from fleetwarden.adapters.substrates.docker.programs.folders import Folder, Scop
 _DATABASE_FOLDER = re.compile(r"(^|/)(PG_VERSION|ibdata1|WiredTiger|MANIFEST-\d+|[^/]+\.aof\.manifest)$")
 _JOURNALS = ("-wal", "-shm", "-journal", ".wal", "-lock")
 _PROBE = ".fleetwarden-check"
-OWNERS_MAX, LINKS_MAX = 20, 1_000
+OWNERS_MAX, LINKS_MAX = 60, 1_000
 TOO_LARGE, SHARED, IN_USE, UNFAITHFUL = "too_large", "shared", "in_use", "unfaithful"
 
 
@@ -34,7 +34,7 @@ class Survey:
         self.folder, self._store = folder, store
         self.sizes: Counter[str] = Counter()  # in kB without databases, by the largest parts that can be left out
         self.databases: Counter[str] = Counter()  # in kB, by file or folder
-        self.owners: dict[int, set[tuple[int, int]]] = {}  # by device
+        self.owners: dict[int, set[files.Access]] = {}  # by device
         self.links: list[tuple[str, str]] = []  # those that may lead out of the folder, with their targets
         self.left_out: dict[str, str] = {}  # by path: the reason
         self._top = ""
@@ -50,7 +50,7 @@ class Survey:
                 self.folder.scope.rules[path] = False  # the mount contains the copies themselves
             owners = self.owners.setdefault(status.st_dev, set())
             if len(owners) < OWNERS_MAX:
-                owners.add((status.st_uid, status.st_gid))
+                owners.add(files.access(status))
             if stat.S_ISLNK(status.st_mode):
                 self._note_link(path, entry)
             elif stat.S_ISREG(status.st_mode) and _DATABASE_FOLDER.search(path):
@@ -136,7 +136,7 @@ def parts_of(database: str) -> list[str]:
     return [database, *(database + suffix for suffix in _JOURNALS if database)]
 
 
-def unrestorable(folder: Folder, point: str, owners: dict[int, set[tuple[int, int]]]) -> str:
+def unrestorable(folder: Folder, point: str, owners: dict[int, set[files.Access]]) -> str:
     """Say why a restore could not write to the file system at this path of the folder, or return ""."""
     place, name = joined(folder.real, point), folder.name(point)
     if not os.path.isdir(place):
@@ -144,22 +144,10 @@ def unrestorable(folder: Folder, point: str, owners: dict[int, set[tuple[int, in
             return f"{name} is a file that the host has mounted there, which a restore cannot replace"
         return "" if os.access(place, os.W_OK) else f"a restore could not write to {name}"
     with entry_at(f"{place}/{_PROBE}") as probe:
-        for user, group in sorted(owners.get(os.stat(place).st_dev, {(0, 0)})):
-            try:
-                files.remove(probe)
-                with probe.opened(os.O_WRONLY | os.O_CREAT | os.O_EXCL) as descriptor:
-                    os.chown(descriptor, user, group)
-                    os.utime(descriptor, (0, 10**9))
-                    status = os.fstat(descriptor)
-                is_faithful = (status.st_uid, status.st_gid, status.st_mtime) == (user, group, 10**9)
-            except OSError:
-                is_faithful = False
-            finally:
-                with suppress(OSError):
-                    files.remove(probe)
-            if not is_faithful:
-                where = f"{name}, as on a share or a read-only mount"
-                return f"a restore could not write files of the owner {user}:{group} to {where}"
+        for wanted in sorted(owners.get(os.stat(place).st_dev) or [files.access(os.stat(place))]):
+            if not files.can_write_back(probe, wanted):
+                what = f"files of the owner {wanted.user}:{wanted.group} and the mode {stat.S_IMODE(wanted.mode):o}"
+                return f"a restore could not write {what} to {name}, as on a share or a read-only mount"
     return ""
 
 
