@@ -251,3 +251,20 @@ def test_a_plane_leaves_the_images_and_snapshots_of_another_hosts_namesake_alone
         list(parts.expired_images(service))
         parts.snapshot_keeper(service)
     assert asked == ["h2"] * 3
+
+
+@pytest.mark.parametrize(
+    ("selectors", "rest"),
+    [(SELECTOR, "x: ["), (SELECTOR.replace("selector", "selcetor"), ""), (SELECTOR, "services: [{name: a, typo: 1}]")],
+)
+def test_an_error_in_the_file_and_a_restart_drop_no_discovered_service_and_add_none(site, selectors, rest):
+    site.engines["h1", "a"] = {"web": "web-1"}
+    plane = site.start()
+    plane.tick("configuration_monitor")
+    site.declare(selectors, rest)
+    site.engines["h1", "a"] |= {"new": "new-1"}
+    for _ in range(2):
+        plane.stop()
+        plane = site.start()
+        plane.tick("configuration_monitor")
+        assert names(plane) == {"web": "web-1"}

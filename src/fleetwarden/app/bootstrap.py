@@ -63,7 +63,7 @@ from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.ledger.history import History
 from fleetwarden.app.listing import Lists
-from fleetwarden.app.offline import configuration_of
+from fleetwarden.app.offline import configuration_of, last_valid_copies
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
@@ -503,6 +503,7 @@ class Plane:
             self.configuration,
             str(settings.fleet_registry_path.absolute()),
             (*files, self.sso.providers.file),
+            last_valid_copies(settings),
         )
         monitor.resume()
         polling = partial(Subscription, interval_s=1.0, rests=True)

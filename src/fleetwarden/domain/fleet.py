@@ -411,6 +411,7 @@ class Fleet(Record, dict=True):
     problems: tuple[Problem, ...] = ()
     warnings: tuple[Problem, ...] = ()
     rejected: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()  # entries that are invalid too, but whose last valid version is in force
     digest: str = ""
     error: str = ""
     outdated: bool = False  # newer files are invalid (see `problems`), and this is their last good content

@@ -33,6 +33,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     loaded_at: Micros = 0
     freeze_file: str = ""  # path of a FREEZE file that exists now, or ""
     texts: tuple[SourceText, ...] = ()  # of the active policy and the last valid registry
+    earlier_texts: tuple[tuple[SourceText, ...], ...] = ()  # the registries that `fleet.kept` is from, oldest first
 
 
 class ConfigurationSource(Protocol):

@@ -85,7 +85,8 @@ ENTRIES: Mapping[str, Entry] = {
     Found.REGISTRY_INVALID: Entry("using the last good registry", "{problem}"),
     Found.REGISTRY_ENTRY_INVALID: Entry(
         "invalid entry",
-        "at {problem}[. Not repaired or scaled until corrected: {services}]"
+        "at {problem}[. The last valid version stays in force for: {kept}]"
+        "[. Not repaired or scaled until corrected: {services}]"
         "[. Not autoscaled, for an invalid scaling block: {unscaled}]",
         joint=" ",
     ),

@@ -21,7 +21,7 @@ from fleetwarden.app.settings import load_settings
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.controllers.maintenance.retention import DAY, RetentionController
 from fleetwarden.controllers.state import versions
-from fleetwarden.controllers.state.config_snapshots import file_fact, last_good_registry
+from fleetwarden.controllers.state.config_snapshots import file_fact, last_good_registries
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.signals.attestation import SentSample
 from fleetwarden.domain.signals.model import Aggregation, SignalKind
@@ -374,7 +374,7 @@ def test_only_replaced_registry_texts_are_deleted(bench, tmp_path):
     prune_all(bench, tmp_path)
     deleted = bench.store.read(lambda tx: [body for body, digest in digests.items() if tx.texts.get(digest) is None])
     assert deleted == ["registry replaced"]
-    assert bench.store.read(lambda tx: last_good_registry(tx, "fleet.yml")) == ["registry reverted to"]
+    assert bench.store.read(lambda tx: last_good_registries(tx, "fleet.yml")) == [["registry reverted to"]]
 
 
 def test_the_base_of_a_kept_text_is_not_deleted(bench, tmp_path):

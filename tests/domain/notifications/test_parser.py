@@ -105,7 +105,8 @@ def test_a_bad_file_keeps_the_last_good_one_and_a_first_bad_one_makes_notices_wa
     later.refresh()
     assert not later.unreadable
     path.unlink()
-    assert (later.refresh(), later.current()) == (False, good)  # a short absence loses no notification
-    later.grace_s = 0
+    assert (later.refresh(), later.current()) == (False, good)
+    assert "reduce it to version: 1" in later.problems[0].reason
+    path.write_text("version: 1")
     assert later.refresh() is True
-    assert (later.current(), later.unreadable) == (NotifyDocument(), False)
+    assert (later.current().targets, later.problems) == ({}, ())

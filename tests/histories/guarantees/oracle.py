@@ -23,8 +23,8 @@ PROBES_S = 20  # the plane's own check fails at the second probe
 BACK_WITHIN_S = {20: 60, 3: 360}  # after a fault of a minute, by the restarts allowed in an hour
 DELIBERATE = {"stop", "pause", "remove"}
 HARMLESS = {"pause", "stop_one", "recycling", "load", "vote", "freeze", "prune", "plane_outage", "registry_outage"}
-HARMLESS |= {"extra_network", "rename_network"}
-UNOBSERVABLE = {"engine_outage", "lost_route", "invalid_entry"}
+HARMLESS |= {"extra_network", "rename_network", "invalid_entry"}
+UNOBSERVABLE = {"engine_outage", "lost_route"}
 RELEASES = {"release", "outside_release", "edit", "revert"}
 BY_HAND = {"rollback", "clear", "stop", "recreate", "outside_release", "revert"}  # each may start a build of its choice
 RULES = {
@@ -476,12 +476,11 @@ class Oracle:
         left = [each["id"] for each in changes if each["kind"] == "rollback_service" and "not begun" in each["detail"]]
         alone = left and ("restore" in kinds or kinds <= {"release", "rollback", "rollout", "vote", "plane_outage"})
         self._require(not alone, "split_application", shape.name, f"waited in vain for a member in {left}")
-        valid = not any("invalid_entry" in self._kinds(name) for name in names)  # else the API has no such service
-        waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names if valid]
+        waits = [str(self.world.get(f"/services/{name}/rollout")) for name in names]
         rollbacks = (each for each in changes if (each["kind"], each["state"]) == ("rollback_service", "running"))
         stuck = [each["id"] for each in rollbacks if self.world.now() - _time(each["started_at"]) > ALLOWANCE_S]
         self._require(not stuck or self._is_hindered(names), "unsettled", shape.name, f"still waits in {stuck}")
-        deadlock = valid and all(any(f"waiting for {other} to" in each for other in names) for each in waits)
+        deadlock = all(any(f"waiting for {other} to" in each for other in names) for each in waits)
         self._require(not deadlock, "split_application", shape.name, "and its members wait for each other")
         needed = (each for each in self.story.events if each.service not in names and each.value != "good")
         kinds |= {"failure" for each in needed if each.service in self.story.dependencies(shape.name)}
@@ -690,8 +689,6 @@ class Oracle:
             self._require(not harms, "bad_step", page["service"], f"offers a start without its data: {page['command']}")
 
     def _check_offered_restore(self, shape):
-        if "invalid_entry" in self._kinds(shape.name):  # the API has no such service
-            return
         if not DATABASES.get(shape.database) and self._kinds(shape.name, 0) <= {"release", "vote", "plane_outage"}:
             unfit = [build.tag for build, schema in self.world.copies(shape.name) if build.schema < schema]
             self._require(not unfit, "bad_step", shape.name, f"offers to start {unfit} on a copy with a later schema")
@@ -1111,8 +1108,6 @@ class Oracle:
         ]
         if down and twin and not kinds & DELIBERATE:
             self._compare_with_twin(shape, twin, actions)
-        if "invalid_entry" in kinds:  # the API has no such service
-            return
         status, steady = self.world.get(f"/services/{name}")["status"], self._is_as_declared(shape, WATCH_S + 60)
         self._require(not (down and status == "up") or kinds & DELIBERATE, "false_status", name, "is shown as up")
         if steady and "lost_route" not in kinds and len(self.world.runs(name)) >= self._needed(shape):
@@ -1140,7 +1135,7 @@ class Oracle:
     def _compare_with_twin(self, shape, twin, actions):
         """It is down, and its twin serves. The twin obeys no policy, and each release restarts it."""
         names = [shape.name, *self.story.dependencies(shape.name)]
-        frozen = any(self._kinds(name) & {"freeze", "invalid_entry"} for name in names)
+        frozen = any("freeze" in self._kinds(name) for name in names)
         behind, asks = any(map(self._is_behind_twin, names)), self.story.needs_approval
         of_plane = ("vote", "rollout", "invalid_entry", "freeze")  # the twin is not affected
         last = [each for each in self.story.events if each.service in names and each.kind not in of_plane]

@@ -447,16 +447,10 @@ def test_a_migration_that_crashes_while_its_database_restarts_is_not_taken_back(
     assert (result.serving, result.actions) == (["migrates"], ["deploy"])
 
 
-def test_an_invalid_entry_pages_with_its_error_until_it_is_corrected():
-    result = outcome(single(PROCESS, WEB, (3, "invalid_entry", 200)))
-    [page] = result.pages
-    assert "web has an invalid entry" in page
-    assert "did you mean 'replicas'" in page
-    assert result.messages[-1]["summary"].startswith("Resolved: web is observed again")
-
-
-def test_an_entry_that_is_corrected_within_a_minute_does_not_page():
-    assert outcome(single(PROCESS, WEB, (3, "invalid_entry", 40))).pages == []
+def test_an_invalid_entry_does_not_page_and_its_service_is_still_repaired():
+    result = outcome(single(PROCESS, WEB, (3, "invalid_entry", 200), (60, "crash", 0)))
+    assert (result.pages, result.actions[-1]) == ([], "restart")
+    assert any("did you mean 'replicas'" in str(each) for each in result.messages)
 
 
 def test_a_deploy_goes_on_after_a_reboot_and_gives_the_old_container_its_time_to_stop(monkeypatch):

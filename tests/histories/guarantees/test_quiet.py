@@ -183,7 +183,7 @@ def test_an_outage_is_one_page_and_one_resolve():
 
 
 def test_a_service_that_is_only_unobserved_is_not_called_down():
-    with running(WEB) as world, during(world, "invalid_entry", "web"):
+    with running(WEB) as world, during(world, "engine_outage"):
         assert ("high", "web cannot be observed, and may be down. Action needed") in heard(world, 300)
 
 
@@ -226,7 +226,7 @@ def test_a_report_names_the_restarts_around_a_gap_in_the_observations():
     with running(WEB) as world:
         world.begin(Event(0, "hang", "web"), None)
         world.wait(120)
-        with during(world, "invalid_entry", "web"):
+        with during(world, "engine_outage"):
             world.wait(170)
         assert ("low", "web was restarted") in heard(world)
 

@@ -89,6 +89,7 @@ class ConfigurationFolder:
         self._good_policy: Policy | None = None  # read from a file, at any time of this process
         self._policy_text = SourceText(kind="policy", name=SHIPPED.source, body=SHIPPED_TEXT, digest=SHIPPED.digest)
         self._registry_texts: tuple[SourceText, ...] = ()
+        self._earlier_texts: tuple[tuple[SourceText, ...], ...] = ()
         self._good_fleet: Fleet | None = None
         self._missing_since: float | None = None
         self._seen = self._read_files()
@@ -152,23 +153,31 @@ class ConfigurationFolder:
             texts = (self._policy_text, *self._registry_texts)
             self._current = msgspec.structs.replace(self._current, policy=policy, policy_problems=problems, texts=texts)
 
-    def resume_from(self, registry: str, override: str | None = None) -> None:
-        """Load the files as an edit of these stored texts, so that a restart treats an edit as a reload does."""
+    def resume_from(self, *versions: Sequence[str]) -> None:
+        """Load the files as an edit of stored texts, so that a restart treats an edit as a reload does.
 
-        def stored(path: Path, text: str | None) -> Document:
+        Each version is a registry and, if there was one, its override layer. The oldest comes first.
+        """
+
+        def stored(path: Path, texts: Sequence[str]) -> Document:
             absent = Document(path, self._name(path))
-            return absent if text is None else Document(path, absent.name, digest(text.encode()), text.encode())
+            return Document(path, absent.name, digest(texts[0].encode()), texts[0].encode()) if texts else absent
 
         with self._lock:
-            before = msgspec.structs.replace(
-                self._seen, registry=stored(self._registry, registry), override=stored(self._override, override)
-            )
-            if before.fingerprint == self._seen.fingerprint:
+            readings = [
+                msgspec.structs.replace(
+                    self._seen, registry=stored(self._registry, texts), override=stored(self._override, texts[1:])
+                )
+                for texts in versions
+            ]
+            if [each.fingerprint for each in readings] == [self._seen.fingerprint] and not self._current.fleet.error:
                 return
-            self._good_fleet, self._seen = None, before
-            self._read_fleet(before)
+            self._good_fleet = None
+            for reading in readings:
+                self._read_fleet(reading, stored=True)
+            self._seen = readings[-1]
             self._seen = self._read_with_grace()
-            self._current = self._reread(before, self._seen, self._current)
+            self._current = self._snapshot(self._read_fleet(self._seen), self._current)
 
     def _read_with_grace(self) -> _Seen:
         """The files, with an override file that has only just disappeared still in place."""
@@ -216,23 +225,27 @@ class ConfigurationFolder:
         )
 
     def _reread(self, old: _Seen, new: _Seen, before: Configuration) -> Configuration:
-        fleet, policy, problems = before.fleet, before.policy, before.policy_problems
-        if old.fleet_fingerprint != new.fleet_fingerprint:
-            fleet = self._read_fleet(new)
+        fleet = before.fleet if old.fleet_fingerprint == new.fleet_fingerprint else self._read_fleet(new)
         if old.policy.fingerprint != new.policy.fingerprint:
             policy, problems = self._read_policy(new.policy)
-        return Configuration(
+            before = msgspec.structs.replace(before, policy=policy, policy_problems=problems)
+        return self._snapshot(fleet, before)
+
+    def _snapshot(self, fleet: Fleet, before: Configuration) -> Configuration:
+        return msgspec.structs.replace(
+            before,
             fleet=fleet,
             last_good_fleet=before.last_good_fleet if fleet.error else fleet,
-            policy=policy,
-            policy_problems=problems,
             loaded_at=self._clock.now(),
-            freeze_file=before.freeze_file,
             texts=(self._policy_text, *self._registry_texts),
+            earlier_texts=self._earlier_texts,
         )
 
-    def _read_fleet(self, seen: _Seen) -> Fleet:
-        """The fleet of both layers.  If either file is invalid as a whole, the last good fleet or an error state."""
+    def _read_fleet(self, seen: _Seen, *, stored: bool = False) -> Fleet:
+        """The fleet of both layers.  If either file is invalid as a whole, the last good fleet or an error state.
+
+        The values of an env_file are not `stored` with the registry, so there an unreadable one rejects only its entry.
+        """
         layered = seen.override.exists or self._override_chosen
         parts = [file.fingerprint for file in ((seen.registry, seen.override) if layered else (seen.registry,))]
         self._env_files = EnvFiles(self._folder)
@@ -250,17 +263,25 @@ class ConfigurationFolder:
         else:
             layer = trees[1] if layered else None
             fleet = read_fleet(trees[0], layer, str(self._folder), text_digest, self._good_fleet, parsers=self._parsers)
-            fleet = self._env_files.checked(fleet)
+            fleet = fleet if stored else self._env_files.checked(fleet)
         if self._generated:
             selectors = tuple(msgspec.structs.replace(each, file="labels", line=0) for each in fleet.selectors)
             fleet = msgspec.structs.replace(fleet, selectors=selectors)
         if fleet.error and (good := self._good_fleet) is not None:
             fleet = msgspec.structs.replace(good, outdated=True, problems=(*fleet.problems, *good.problems))
         elif not fleet.error:
+            self._note_kept(fleet)
             self._good_fleet = fleet
             read = (seen.registry, seen.override) if layered else (seen.registry,)
             self._registry_texts = tuple(_source_text("registry", file) for file in read)
         return msgspec.structs.replace(fleet, warnings=(*fleet.warnings, *seen.warnings))
+
+    def _note_kept(self, fleet: Fleet) -> None:
+        """Remember the texts that a restart needs in order to find the last valid version of each invalid entry."""
+        if not fleet.kept or self._good_fleet is None:
+            self._earlier_texts = ()
+        elif set(fleet.kept) - set(self._good_fleet.kept):
+            self._earlier_texts += (self._registry_texts,)
 
     def _read_policy(self, document: Document) -> tuple[Policy, tuple[Problem, ...]]:
         """Return the active policy, and the file's problems if it was rejected."""

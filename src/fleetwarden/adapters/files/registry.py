@@ -9,7 +9,7 @@ from fleetwarden.adapters.files.documents import Document, find_yaml, read_docum
 from fleetwarden.adapters.files.yaml_tree import decode
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.parsing.env_file import parse_env
+from fleetwarden.domain.parsing.env_file import UNREAD_ENV_FILE, parse_env
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.registry.parser import failed_fleet, read_fleet
 from fleetwarden.domain.registry.substrates import SubstrateParser
@@ -40,12 +40,15 @@ class EnvFiles:
         self.documents: dict[str, Document] = {}
 
     def inline(self, registry: Node) -> Node:
-        """A file that cannot be read contributes no variables; `checked` reports it."""
+        """A file that cannot be read makes its entry invalid; `checked` reports it."""
         return _rewrite(registry, ("services", "*", "*", "env_file"), self._variables)
 
     def checked(self, fleet: Fleet) -> Fleet:
         """Fail the whole fleet if a file could not be read, so that the last good registry stays in force."""
-        return failed_fleet([*self._problems, *fleet.problems], fleet.digest) if self._problems else fleet
+        if not self._problems:
+            return fleet
+        others = (problem for problem in fleet.problems if UNREAD_ENV_FILE not in problem.reason)
+        return failed_fleet([*self._problems, *others], fleet.digest)
 
     def _variables(self, node: Node) -> Node:
         paths = node.items() if node.is_list else (node,)
@@ -53,7 +56,7 @@ class EnvFiles:
             return _mapping((path, _mapping(self._read(path))) for path in paths)
         except Misconfigured as error:
             self._problems += [problem for problem in error.problems if problem not in self._problems]
-            return _mapping(())
+            return node
 
     def _read(self, path: Node) -> Iterator[tuple[Node, Node]]:
         name = path.text

@@ -1,5 +1,6 @@
 """Optional configuration files that are reloaded when they change.  An invalid edit keeps the last good content."""
 
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -21,6 +22,7 @@ from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file
 
 EVENTS, NOTIFY, PLAYBOOKS, SIGNALS = "events.yml", "notify.yml", "playbooks.yml", "signals.yml"
 LAST_GOOD = "the last good one stays in force"
+SWITCH_OFF = "to switch it off, reduce it to version: 1"
 log = structlog.get_logger(__name__)
 
 
@@ -28,7 +30,7 @@ class ReloadingFile[T]:
     """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
 
     grace_s = 0.0  # how long the content of a file that has disappeared stays in force
-    secret = False  # it may hold credentials, so its text is never stored
+    secret = False  # it may hold credentials, so its text never goes into the store
 
     def __init__(
         self,
@@ -73,13 +75,13 @@ class ReloadingFile[T]:
             self._missing_since = None if document.exists else self._missing_since or time.monotonic()
             if self._from_file and self._missing_since and time.monotonic() - self._missing_since < self.grace_s:
                 self._fingerprint = None
-                self.problems = (Problem(path.name, 0, f"is missing: it applies for up to {self.grace_s:g} s more"),)
+                self.problems = (Problem(path.name, 0, self._absence()),)
                 return False
             if document.fingerprint == self._fingerprint:
                 return False
             self._fingerprint, self.exists = document.fingerprint, document.exists
             try:
-                fresh = self._parse(document) if document.exists else self._missing
+                fresh = self._read(document)
             except Misconfigured as error:
                 self.problems = error.problems
                 if self._log_problems:
@@ -88,12 +90,26 @@ class ReloadingFile[T]:
                 return False
             changed = fresh != self._current
             self.problems, self._current, self._from_file, self.unreadable = (), fresh, document.exists, False
-            self.text = None if self.secret or document.data is None else yaml_tree.decode(document.data, path.name)
+            self.text = None if document.data is None else yaml_tree.decode(document.data, path.name)
             return changed
+
+    def _read(self, document: Document) -> T:
+        """Raises Misconfigured. A file without a word is more likely a failed write than a change that was meant."""
+        if not document.exists:
+            return self._missing
+        if document.data is not None and not document.data.strip() and (self.text or "").strip():
+            problem = Problem(document.name, 0, f"is empty: {SWITCH_OFF}")
+            raise Misconfigured(f"{document.name} cannot be used", [problem])
+        return self._parse(document)
+
+    def _absence(self) -> str:
+        if math.isinf(self.grace_s):
+            return f"is missing: {SWITCH_OFF}"
+        return f"is missing: it applies for up to {self.grace_s:g} s more"
 
     def resume_from(self, text: str) -> None:
         """Load an invalid or missing file as an edit of this stored text, so that a restart acts like a reload."""
-        if self._from_file:
+        if self.text is not None and self.text.strip():
             return
         stored = Document(self.folder / self.name, self.name, digest(text.encode()), text.encode())
         with self._lock, suppress(Misconfigured):  # another release may have stored it
@@ -124,7 +140,7 @@ class PlaybooksFile(ReloadingFile[tuple[PlaybookEntry, ...]]):
 class NotifyFile(ReloadingFile[NotifyDocument]):
     """A `NotifySource`.  While notify.yml is `unreadable`, notifications wait, so that a typo loses none."""
 
-    grace_s = MISSING_GRACE_S
+    grace_s = math.inf  # without it, nobody would hear of the next outage
     secret = True
 
     def __init__(self, folder: Path, *, log_problems: bool = True) -> None:

@@ -8,7 +8,7 @@ from fleetwarden.app.autoscaling.setup import intent_limits
 from fleetwarden.app.fleet.status import PlaneFacts
 from fleetwarden.app.settings import Settings, evidence_age_s
 from fleetwarden.controllers.execution.executor import ExecutorLimits
-from fleetwarden.controllers.state.config_snapshots import last_good_policy, last_good_registry
+from fleetwarden.controllers.state.config_snapshots import last_good_policy, last_good_registries
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.policy.document import SHIPPED
 from fleetwarden.ports.stores import Store, Tx
@@ -72,7 +72,7 @@ def restore_last_good(folder: ConfigurationFolder, store: Store, registry_path: 
     Raises Misconfigured for an invalid policy without a stored one.  The built-in policy is no substitute: under it, an
     action that the file forbids could be approved.
     """
-    registry, policy = store.read(lambda tx: (last_good_registry(tx, registry_path), last_good_policy(tx)))
+    registry, policy = store.read(lambda tx: (last_good_registries(tx, registry_path), last_good_policy(tx)))
     if registry:
         folder.resume_from(*registry)
     problems = folder.current().policy_problems

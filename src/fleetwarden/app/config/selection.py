@@ -65,6 +65,7 @@ class SelectedConfiguration:
         self._inputs: object = None
         self._merged = source.current()
         self._selected: set[str] = set()
+        self._noted: set[str] | None = None  # `_selected`, as the store has it
         self._changed = False
         self.observed: Callable[[], Mapping[str, ObservedService]] = dict
         self.unchanged_s: Callable[[str, Mapping[str, str]], float] = lambda *_: 0.0  # see `ChangeWatcher`
@@ -73,6 +74,9 @@ class SelectedConfiguration:
         if self._stored is not None and (selectors := self._merged.fleet.selectors):
             with suppress(FleetError):
                 self._results = self._results._replace(catalog=self._stored.update(selectors, ()))
+                self._noted = self._stored.managed()
+                names = {each.name for each in self._results.catalog.names.values()}
+                self._selected = names if self._noted is None else self._noted
         self._query()
 
     def current(self) -> Configuration:
@@ -122,6 +126,15 @@ class SelectedConfiguration:
         with self._lock:
             if results != self._results:
                 self._results, self._changed = results, True
+        self._note_selected()
+
+    def _note_selected(self) -> None:
+        """Store which services are managed. While fleet.yml has an error, only those are, also after a restart."""
+        self.current()
+        if self._stored is not None and (selected := self._selected) != self._noted:
+            with suppress(FleetError):  # the next query tries again
+                self._stored.note_managed(selected)
+                self._noted = selected
 
     def _discover(self, selector: Selector) -> Discovered:
         """Listing an engine's containers is most of an idle plane's work, so it is not repeated without a change."""

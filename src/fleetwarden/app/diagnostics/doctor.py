@@ -17,6 +17,7 @@ from fleetwarden.adapters.signal_sources.direct import library_problem
 from fleetwarden.app.config.check import check_notify, check_playbooks
 from fleetwarden.app.config.scaling_advice import scaling_advice
 from fleetwarden.app.config.selection import SelectedConfiguration
+from fleetwarden.app.config.signal_check import undefined_signals
 from fleetwarden.app.diagnostics import sso
 from fleetwarden.app.diagnostics.checks import Finding, Level, examine_store, store_unreachable
 from fleetwarden.app.diagnostics.generated import examine_generated
@@ -32,6 +33,7 @@ from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
 from fleetwarden.domain.policy.overlaps import overlap_warnings
+from fleetwarden.domain.signals.builtin import with_shipped
 from fleetwarden.ports.substrates import Advice, KeepAdvice
 from fleetwarden.presentation.labels import counted
 from fleetwarden.store.factory import open_store
@@ -40,6 +42,7 @@ from fleetwarden.store.sqlite.lock import network_file_system
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 
 _MIB = 1024 * 1024
+UNTIL_CORRECTED = "correct it; until then the last valid version applies, if there is one"
 
 
 class LocalExamination:
@@ -141,7 +144,7 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
             )
         )
     for problem in (*current.fleet.problems, *current.policy_problems):
-        hint = "correct it; until then the last valid version applies, if there is one"
+        hint = UNTIL_CORRECTED
         found.append(Finding(check="configuration", level="error", told=str(problem), hint=hint))
     fleet, policy = current.fleet, current.policy
     unscaled = {(error.file, error.line) for each in fleet.services.values() if (error := each.scaling_error)}
@@ -159,6 +162,7 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     signals, tick_s = _signals_file(settings).current(), settings.fleet_autoscaler_interval
     for warning, hint in scaling_advice(fleet, signals, tick_s):
         found.append(Finding(check="scaling", level="warning", told=warning, hint=hint))
+    found += _undefined_signals(settings, fleet)
     notifies = Tier.AUTO_NOTIFY in (policy.defaults.tier, *(rule.tier for rule in policy.rules))
     if notifies and not settings.config_file(NOTIFY).exists():
         message = "the policy uses auto_notify, but no notification target is configured: notices are only logged"
@@ -168,6 +172,16 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
         found.append(Finding(check="freeze", level="warning", told=f"{file} freezes everything", hint=hint))
     valid = f"the registry ({counted(len(fleet.services), 'service')}) and the policy are valid"
     return found or [Finding(check="configuration", level="ok", told=valid)]
+
+
+def _undefined_signals(settings: Settings, fleet: Fleet) -> list[Finding]:
+    """A signal provider of the user's own may know signals that no file defines."""
+    file = _signals_file(settings)
+    if file.problems or settings.fleet_signal_provider:
+        return []
+    signals = with_shipped(file.current(), settings.fleet_worker_service or "")
+    hint = "define the signal in signals.yml, or correct its name; until then it has no data"
+    return [Finding(check="signals", level="error", told=each, hint=hint) for each in undefined_signals(fleet, signals)]
 
 
 def _signals_file(settings: Settings) -> SignalsFile:
@@ -180,7 +194,7 @@ def _signals(settings: Settings) -> list[Finding]:
     if not settings.config_file(SIGNALS).exists():
         return []
     file = _signals_file(settings)
-    hint = "correct it; until then a running plane keeps the last good one, and a new one has no signals"
+    hint = UNTIL_CORRECTED
     found = [Finding(check="signals", level="error", told=str(problem), hint=hint) for problem in file.problems]
     for spec in file.current().sources.values():
         if problem := library_problem(spec):
@@ -205,9 +219,7 @@ def _playbooks(settings: Settings) -> list[Finding]:
     if not file.exists():
         return []
     result = check_playbooks(file)
-    hint = (
-        "correct it; until then a running plane keeps the last good one, and a new one has only the built-in playbooks"
-    )
+    hint = UNTIL_CORRECTED
     found = [Finding(check="playbooks", level="error", told=str(problem), hint=hint) for problem in result.problems]
     number = "1 playbook is" if result.number == 1 else f"{result.number} playbooks are"
     return found or [Finding(check="playbooks", level="ok", told=f"{number} declared")]
@@ -218,7 +230,7 @@ def _notify(settings: Settings) -> list[Finding]:
     if not settings.config_file(NOTIFY).exists():
         return []
     result = check_notify(settings.config_dir)
-    hint = "correct it; until then a running plane keeps the last good one"
+    hint = UNTIL_CORRECTED
     found = [Finding(check="notify", level="error", told=problem, hint=hint) for problem in result["problems"]]
     hint = "notifications may be missed until this is fixed"
     found += [Finding(check="notify", level="warning", told=warning, hint=hint) for warning in result["warnings"]]
@@ -230,7 +242,7 @@ def _events(settings: Settings) -> list[Finding]:
     if not settings.config_file(EVENTS).exists():
         return []
     file = EventsFile(settings.config_dir, log_problems=False)
-    hint = "correct it; until then a running plane keeps the last good one, and a new one knows no source by name"
+    hint = UNTIL_CORRECTED
     found = [Finding(check="events", level="error", told=str(problem), hint=hint) for problem in file.problems]
     known = len(file.current().sources)
     message = "1 source of events is declared" if known == 1 else f"{known} sources of events are declared"

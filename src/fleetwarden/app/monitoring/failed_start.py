@@ -5,6 +5,7 @@ from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.monitoring.direct_alert import AlertContext, DirectAlert
+from fleetwarden.app.offline import last_valid_copies
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.settings import Settings
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -16,6 +17,8 @@ def page_failed_start(settings: Settings, configuration: ConfigurationSource, ca
     context = AlertContext(settings, clock, configuration, inline=True)
     channel = DeadlineChannel(clock, TargetChannel(settings.config_dir, discovery.notifier))
     routes = NotifyFile(settings.config_dir, log_problems=False)
+    if (copies := last_valid_copies(settings)) and (text := copies.get(routes.name)):
+        routes.resume_from(text)
     alert = DirectAlert(context, routes, channel, lambda _: True, name="store", severity="critical")
     consequence = "it cannot repair or report failed services"
     alert.send_once(f"The plane on {settings.fleet_host} cannot start, so {consequence}", cause)

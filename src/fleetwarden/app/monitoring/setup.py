@@ -10,6 +10,7 @@ from fleetwarden.app.monitoring.clock_steps import StepNotifier, step_warning
 from fleetwarden.app.monitoring.direct_alert import AlertContext, DirectAlert
 from fleetwarden.app.monitoring.heartbeat import send_heartbeat
 from fleetwarden.app.monitoring.store_probe import StoreProbe
+from fleetwarden.app.notifications.reach import why_nobody_is_paged
 from fleetwarden.app.notifications.setup import Notifications
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.store.timekeeper import timekeeper_of
@@ -37,6 +38,8 @@ class SelfMonitoring(Component):
         self._time = timekeeper_of(parts.store, parts.clock)
         self._step_notifier = StepNotifier(parts.store, self._time)
         self._parts = parts
+        self._routes = notifications.file
+        self._unpaged = ""  # why the last heartbeat was withheld, if nobody could be paged
         self._traces: ActionTraces | None = None
         if endpoint := parts.settings.fleet_otel_endpoint:
             from fleetwarden.app.monitoring import traces  # needs the otel extra
@@ -54,7 +57,8 @@ class SelfMonitoring(Component):
         return self._pass_rule.failure
 
     def warnings(self) -> Sequence[str]:
-        return list(filter(None, (self._disk_rule.warning, step_warning(self._time))))
+        withheld = self._unpaged and f"the heartbeat has stopped, since nobody can be paged: {self._unpaged}"
+        return list(filter(None, (self._disk_rule.warning, step_warning(self._time), withheld)))
 
     def subscriptions(self) -> Sequence[Subscription]:
         return list(self._subscriptions())
@@ -70,12 +74,17 @@ class SelfMonitoring(Component):
             yield Subscription(
                 name="outgoing_heartbeat",
                 interval_s=settings.fleet_heartbeat_interval,
-                run=lambda _: not self.stale() and send_heartbeat(url, self._parts.health()),
+                run=lambda _: self._send_heartbeat(url),
                 leased=False,
                 vital=False,
             )
         if traces is not None:
             yield Subscription(name="traces", interval_s=1.0, run=lambda _: traces.run(), vital=False)
+
+    def _send_heartbeat(self, url: str) -> bool:
+        """The monitor has to alert in the plane's place if the plane cannot act, or cannot page."""
+        self._unpaged = why_nobody_is_paged(self._routes, self._parts.store)
+        return not (self._unpaged or self.stale()) and send_heartbeat(url, self._parts.health())
 
     def _check_store(self) -> bool:
         if writable := self._probe.run():

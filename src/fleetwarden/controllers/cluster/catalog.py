@@ -5,7 +5,7 @@ A fact holds at most 256 KiB, so the catalog is compressed and split.  One more 
 
 import base64
 import zlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
@@ -18,6 +18,7 @@ from fleetwarden.domain.registry.catalog import Catalog, Listing, updated
 from fleetwarden.ports.stores import Store, Tx
 
 FACT = "discovery_catalog"
+MANAGED = "discovery_managed"
 PART_CHARACTERS = 200_000
 HOST_KEPT: Micros = 7 * 86_400 * SECOND  # after its last heartbeat
 
@@ -59,6 +60,16 @@ class StoredCatalog:
 
         catalog, changed = self._store.read(compare)
         return self._store.transact("discovery", write) if changed else catalog
+
+    def managed(self) -> set[str] | None:
+        """Return the discovered services that this host last managed, or None if unknown. Raises StoreUnavailable."""
+        names = self._store.read(lambda tx: tx.facts.get(f"{MANAGED}:{self._host}"))
+        return None if names is None else set(zlib.decompress(base64.b64decode(names)).decode().split())
+
+    def note_managed(self, names: Collection[str]) -> None:
+        """Raises StoreUnavailable, or Refused for too many."""
+        text = base64.b64encode(zlib.compress(" ".join(sorted(names)).encode())).decode()
+        self._store.transact("discovery", lambda tx: tx.facts.put(f"{MANAGED}:{self._host}", text))
 
     def forget(self, tx: Tx, host: str) -> list[str]:
         """Drop a host's listings, and return the names of their workloads. The caller holds the admission lock."""

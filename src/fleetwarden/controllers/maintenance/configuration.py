@@ -22,6 +22,7 @@ class OptionalFile(Protocol):
     """A file that is loaded apart from the registry and the policy.  `text`: its last good content, to be stored."""
 
     name: str
+    secret: bool  # it may hold credentials, so the text stays out of the store
     text: str | None
     problems: tuple[Problem, ...]
 
@@ -33,32 +34,57 @@ class OptionalFile(Protocol):
         """Use this stored text if the file is invalid or missing."""
 
 
+class Copies(Protocol):
+    """The last valid texts by file name, outside the store."""
+
+    def get(self, name: str) -> str | None: ...
+
+    def put(self, name: str, text: str | None) -> bool:
+        """Replace or remove a text, and return whether that worked."""
+
+
 class ConfigurationMonitor:
     """Runs on every plane, because each reads its own copy of the files."""
 
     def __init__(
-        self, store: Store, source: ConfigurationSource, registry_path: str, files: Sequence[OptionalFile] = ()
+        self,
+        store: Store,
+        source: ConfigurationSource,
+        registry_path: str,
+        files: Sequence[OptionalFile] = (),
+        copies: Copies | None = None,
     ) -> None:
         self._registry_path = registry_path
         self._folder = digest(registry_path)
         self._store = store
         self._source = source
         self._files = {file_fact(file.name, registry_path): file for file in files}
+        self._copies = copies
         self._handled: Configuration | None = None
         self._reported: list[Concern] = []
         self._texts: dict[str, str | None] = {}
+        self._copied: dict[str, str | None] = {}
 
     def resume(self) -> None:
         """Give each optional file its last good text.  Call it before the first pass.  Raises StoreUnavailable."""
         self._texts = self._store.read(lambda tx: {fact: tx.facts.get(fact) or None for fact in self._files})
-        for fact, text in self._texts.items():
-            if text is not None:
-                self._files[fact].resume_from(text)
+        for fact, file in self._files.items():
+            self._copied[file.name] = None if self._copies is None else self._copies.get(file.name)
+            if (text := self._texts[fact] or self._copied[file.name]) is not None:
+                file.resume_from(text)
+
+    def _copy_edited(self) -> None:
+        for file in self._files.values():
+            text = file.text
+            if text != self._copied.get(file.name) and self._copies is not None and self._copies.put(file.name, text):
+                self._copied[file.name] = text
 
     def run(self) -> None:
         """Raises StoreUnavailable; the next pass then tries again."""
+        self._copy_edited()
         current = self._source.current()
-        edited = {fact: file.text for fact, file in self._files.items() if file.text != self._texts.get(fact)}
+        storable = {fact: file.text for fact, file in self._files.items() if not file.secret}
+        edited = {fact: text for fact, text in storable.items() if text != self._texts.get(fact)}
         rejections = list(self._rejections(current))
         if current is self._handled and not edited and rejections == self._reported:
             return
@@ -70,7 +96,7 @@ class ConfigurationMonitor:
             for fact, text in edited.items():  # not among the ledger's texts, which are exported
                 try:
                     tx.facts.put(fact, text or "")
-                except Refused:  # too large; an older text must not stand in for it
+                except Refused:  # too large, so its copy applies, and an older text must not stand in for it
                     tx.facts.put(fact, "")
             for concern in rejections:
                 concerns.report(tx, concern)
@@ -121,8 +147,9 @@ def _registry_problem(fleet: Fleet) -> Reason | None:
         return Found.REGISTRY_INVALID.of(problem=_clipped(fleet.problems[0]))
     if fleet.problems:
         rejected = ", ".join(fleet.rejected[:NAMED_MAX])
+        kept = ", ".join(name.removesuffix(":") for name in fleet.kept[:NAMED_MAX])
         return Found.REGISTRY_ENTRY_INVALID.of(
-            problem=_clipped(fleet.problems[0]), services=rejected, unscaled=unscaled
+            problem=_clipped(fleet.problems[0]), services=rejected, unscaled=unscaled, kept=kept
         )
     return Found.SCALING_BLOCK_INVALID.of(services=unscaled) if unscaled else None
 

@@ -5,6 +5,7 @@ therefore sealed. Unchanged configuration writes nothing.
 """
 
 import hashlib
+from collections.abc import Sequence
 from threading import Lock
 
 from fleetwarden.ports.configuration import Configuration, SourceText
@@ -52,14 +53,21 @@ def last_good_policy(tx: Tx) -> KeptText | None:
 def remember_registry(tx: Tx, configuration: Configuration, path: str) -> None:
     """Store the registry in force and its override layer.  Several folders may share a store, hence the `path`."""
     if texts := [text for text in configuration.texts if text.kind == "registry"]:
-        digests = [tx.texts.keep(kind=text.kind, name=text.name, body=text.body) for text in texts]
-        tx.facts.put(file_fact("registry", path), digests)
+        tx.facts.put(file_fact("registry", path), _digests(tx, texts))
+        earlier = [_digests(tx, each) for each in configuration.earlier_texts]
+        if earlier != (tx.facts.get(file_fact("entries", path)) or []):
+            tx.facts.put(file_fact("entries", path), earlier)
 
 
-def last_good_registry(tx: Tx, path: str) -> list[str]:
-    """The stored registry and, if there was one, its override layer."""
-    texts = map(tx.texts.get, tx.facts.get(file_fact("registry", path)) or ())
-    return [text.body for text in texts if text is not None]
+def _digests(tx: Tx, texts: Sequence[SourceText]) -> list[str]:
+    return [tx.texts.keep(kind=text.kind, name=text.name, body=text.body) for text in texts]
+
+
+def last_good_registries(tx: Tx, path: str) -> list[list[str]]:
+    """The stored registry with any override layer, after the earlier ones whose entries are still in force."""
+    versions = [*(tx.facts.get(file_fact("entries", path)) or ()), tx.facts.get(file_fact("registry", path)) or ()]
+    bodies = ([text.body for text in map(tx.texts.get, digests) if text is not None] for digests in versions)
+    return [each for each in bodies if each]
 
 
 def file_fact(name: str, path: str) -> str:

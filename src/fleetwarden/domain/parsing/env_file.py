@@ -11,6 +11,7 @@ import msgspec
 
 from fleetwarden.domain.errors import Problem
 
+UNREAD_ENV_FILE = "env_file: it was not read; it needs a readable file, and a fleet.yml in a configuration folder"
 _ASSIGNMENT = re.compile(r"(?:export[ \t]+)?(?P<name>[A-Za-z_][A-Za-z0-9_]*)=(?P<rest>.*)")
 _SINGLE = re.compile(r"'(?P<text>[^']*)'(?P<after>.*)")
 _DOUBLE = re.compile(r'"(?P<text>(?:[^"\\]|\\.)*)"(?P<after>.*)')

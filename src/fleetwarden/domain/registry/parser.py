@@ -1,8 +1,9 @@
 """Parse fleet.yml and its override layer into one `Fleet`, and validate across services.
 
-An invalid entry is rejected alone, with its line, and its service is not acted on.  An invalid top level or override
-layer fails the whole reading, so that a broken file never looks like a smaller fleet.  Entries with the same name are
-all rejected.  A service that violates the scaling contract is kept, but its replica count is pinned.
+An invalid entry is rejected alone, with its line. Its service keeps its last valid entry, and without one is not acted
+on. An invalid top level or override layer fails the whole reading, so that a broken file never looks like a smaller
+fleet. Entries with the same name are all rejected. A service that violates the scaling contract is kept, but its
+replica count is pinned.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +17,7 @@ from fleetwarden.domain.parsing.values import close, described, is_version_1, qu
 from fleetwarden.domain.reconciliation.dependencies import refuse_cycles, refuse_unknown
 from fleetwarden.domain.registry.contract import contract_of
 from fleetwarden.domain.registry.foreign_keys import without_foreign_keys
-from fleetwarden.domain.registry.selectors import read_selectors
+from fleetwarden.domain.registry.last_valid import DISCOVER, last_valid_services, selectors_or_last_valid
 from fleetwarden.domain.registry.service import Entry, Group, build_service, invalid_entry, read_entry
 from fleetwarden.domain.registry.substrates import SubstrateParser
 
@@ -36,8 +37,8 @@ def read_fleet(
     """Parse the registry and its override layer. Never raises; errors are reported in the result.
 
     `folder` is the absolute base for relative process paths, and `digest` covers both files. `previous` is the last
-    valid fleet, whose scaling blocks pin the count if a block has become invalid. `parsers` maps substrate names to
-    parsers.
+    valid fleet, which stands in for the entries, selectors and scaling blocks that have become invalid. `parsers` maps
+    substrate names to parsers.
     """
     top = Findings()
     keys = _top_level(top, registry, ("version", "groups", "services", "discover", "defaults", *CONTRACT))
@@ -54,7 +55,7 @@ def read_fleet(
     found = Findings()
     found.warnings += top.warnings
     groups = _groups(found, groups_node)
-    selectors = read_selectors(found, keys.get("discover"), groups, parsers)
+    selectors, kept_selectors = selectors_or_last_valid(found, keys.get("discover"), groups, parsers, previous)
     entries = [read_entry(node, parsers, override=False) for node in services]
     _refuse_doubles(entries)
     _refuse_doubles(layers)
@@ -81,6 +82,8 @@ def read_fleet(
         found.problems += entry.said_by(entry.findings.problems)
     rejected = {e.name: e for e in entries if e.findings.problems and name_problem(e.name) is None}
     invalid = {name: invalid_entry(entry, by_name.get(name), groups) for name, entry in rejected.items()}
+    kept = last_valid_services(previous, entries, invalid, services_by_name, parsers)
+    services_by_name |= kept
     contract = read_declared(found, keys)
     catalogue, unit_problems = contract_of(found, keys, services_by_name, contract)
     return Fleet(
@@ -90,12 +93,13 @@ def read_fleet(
         min_healthy={name: group.min_healthy for name, group in groups.items() if group.min_healthy is not None},
         problems=tuple(sorted(found.problems)),
         warnings=tuple(sorted(found.warnings)),
-        rejected=tuple(rejected),
+        rejected=tuple(name for name in rejected if name not in kept),
+        kept=(*kept, *[DISCOVER] * kept_selectors),
         digest=digest,
         catalogue=catalogue,
         unit_problems=unit_problems,
         contract=contract,
-        invalid={name: entry for name, entry in invalid.items() if entry is not None},
+        invalid={name: entry for name, entry in invalid.items() if entry is not None and name not in kept},
     )
 
 

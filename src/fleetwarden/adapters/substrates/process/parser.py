@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.commands import Placeholders, read_command
 from fleetwarden.adapters.substrates.health.parser import PORT_MAX, read_health
 from fleetwarden.adapters.substrates.placeholders import KNOWN, escape, placeholders
 from fleetwarden.domain.fleet import EnvFileSource, HealthKind, ProcessSpec, Upstream, VersionSpec
+from fleetwarden.domain.parsing.env_file import UNREAD_ENV_FILE
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole, word
 from fleetwarden.domain.registry.substrates import read_host
@@ -171,7 +172,7 @@ def read_env_file(findings: Findings, node: Node | None) -> dict[str, str]:
     if node is None:
         return {}
     if not node.mapping or not all(variables.mapping for _, variables in node.pairs()):
-        findings.problem(node, "env_file: only a fleet.yml in a configuration folder can refer to files; use env")
+        findings.problem(node, UNREAD_ENV_FILE)
         return {}
     last = {key.value: (key, value) for _, variables in node.pairs() for key, value in variables.pairs()}
     merged = replace(node, value=tuple(last.values()))

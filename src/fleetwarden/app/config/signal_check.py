@@ -1,0 +1,28 @@
+"""Find the signals that fleet.yml uses and nothing defines."""
+
+from collections.abc import Iterator
+
+from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.fleet import Fleet, Service
+from fleetwarden.domain.parsing.values import close
+from fleetwarden.domain.signals.builtin import USAGE
+from fleetwarden.domain.signals.parser import SignalsDocument
+
+
+def undefined_signals(fleet: Fleet, signals: SignalsDocument) -> Iterator[str]:
+    """Yield one problem for each use. `signals` includes the built-in definitions."""
+    known = {*USAGE, *signals.definitions}
+    for service in fleet.services.values():
+        for block, name in _used_signals(service):
+            where = f"{service.source}: {block} of {service.name}"
+            if name not in known:
+                yield f"{where}: the signal {name!r} is not defined{close(name, known)}"
+            elif name in signals.definitions and signals.definition(service.name, name) is None:
+                yield f"{where}: the signal {name!r} is defined only for other services"
+
+
+def _used_signals(service: Service) -> Iterator[tuple[str, str]]:
+    if service.scaling is not None and service.scaling.controller_mode == NATIVE:
+        yield from (("scaling", target.signal) for target in service.scaling.signals)
+    if service.watch is not None:
+        yield from (("watch", check.signal) for check in service.watch.checks)

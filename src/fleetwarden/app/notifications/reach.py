@@ -1,0 +1,42 @@
+"""Whether a page would reach anybody."""
+
+from contextlib import suppress
+
+from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
+from fleetwarden.adapters.notifications.channel import destination
+from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.ports.stores import Store
+
+
+def why_nobody_is_paged(file: NotifyFile, store: Store) -> str:
+    """Return why no target can get a page, or "". A plane without any target is not meant to page."""
+    if file.unreadable:
+        return f"{NOTIFY} is invalid, and has no earlier valid content"
+    document = file.current()
+    if not document.targets:
+        return ""
+    paging = {
+        name
+        for route in document.routes
+        if "critical" in (route.severity or ("critical",)) and NoticeKind.INCIDENT in (route.kind or NoticeKind)
+        for name in route.to
+    }
+    if not paging:
+        return f"no route of {NOTIFY} matches a critical incident"
+    if any(_works(document.targets[name], file, store) for name in sorted(paging)):
+        return ""
+    return f"every target for pages fails: {', '.join(sorted(paging))}"
+
+
+def _works(target: Target, file: NotifyFile, store: Store) -> bool:
+    """Whether its address can be used, and its oldest undelivered message has not failed."""
+    try:
+        if not target.plugin:
+            destination(file.folder, target)
+    except Misconfigured:
+        return False
+    with suppress(StoreUnavailable):  # which has an alert of its own
+        return not any(each.error for each in store.read(lambda tx: tx.deliveries.open(target.name, limit=1)))
+    return True
