@@ -4,8 +4,10 @@ import base64
 import html
 import json
 import shlex
+import sqlite3
 import string
 import uuid
+from contextlib import closing
 from random import Random
 from urllib.parse import quote
 
@@ -235,3 +237,32 @@ def test_a_command_that_cannot_start_keeps_its_program_and_options():
 def test_the_sentences_of_a_mounted_file_stay_readable_but_not_its_passphrase():
     variables = settings_variables(b'error = "the database system is starting up"\npassword: plum orchard')
     assert masked("the database system is starting up: plum orchard", variables).endswith("is starting up: ***")
+
+
+def test_a_database_file_is_no_source_of_secrets(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "cache.db")) as database:
+        database.executescript(
+            "create table schemaVersion (id int, version int); insert into schemaVersion values (1, 13)"
+        )
+    assert file_variables("NTFY_CACHE", (tmp_path / "cache.db").read_bytes()) == {}
+
+
+@pytest.mark.parametrize(
+    ("content", "line", "masked"),
+    [
+        (
+            "[server]\nPORT = 1\n[oauth2]\nJWT_SECRET = x7Kq2Lm9Zp",
+            "Table oauth2_application x7Kq2Lm9Zp",
+            "Table oauth2_application ***",
+        ),
+        ("<config>\n<oauth2>\n</oauth2>", "Table oauth2_application", "Table oauth2_application"),
+        (
+            "a = 1\npassword = postgres",
+            "postgresql refused postgres and -ppostgres",
+            "postgresql refused *** and -p***",
+        ),
+        ("a = 1\npassword = 123456", "read 91234567 bytes with 123456", "read 91234567 bytes with ***"),
+    ],
+)
+def test_ordinary_words_and_numbers_stay_whole(content, line, masked):
+    assert list(redact_output([line], file_variables("APP", content.encode()))) == [masked]

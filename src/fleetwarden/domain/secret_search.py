@@ -54,8 +54,9 @@ class SecretSearch:
         return "".join(pieces) + line[done:]
 
     def _spans(self, line: str) -> Iterator[tuple[int, int]]:
-        yield from (exact := list(_occurrences(self._exact, line)))
         unescaped = _without_escapes(line)
+        exact = [span for span in _occurrences(self._exact, line) if not _is_part_of_word(unescaped, *span)]
+        yield from exact
         skeleton = _skeleton(unescaped)
         found = [(at, at + FRAGMENT) for at, each in enumerate(_fragments(skeleton)) if each in self._fragments]
         found += _occurrences(self._skeletons, skeleton)
@@ -64,6 +65,19 @@ class SecretSearch:
         yield from (
             (places[start], places[end - 1] + 1) for start, end in found if not covered.issuperset(places[start:end])
         )
+
+
+def _is_part_of_word(line: str, start: int, end: int) -> bool:
+    """Whether a password that is a short word or number occurs within a longer one, as `postgres` in `postgresql`.
+
+    One letter before it may be an option or an escape, as in `-ppostgres`.
+    """
+    found, before, after = line[start:end], line[max(0, start - 2) : start], line[end : end + 1]
+    if len(found) >= _PHRASE_MIN:
+        return False
+    if found.isdigit():
+        return before[-1:].isdigit() or after.isdigit()
+    return found.isalpha() and found.islower() and (after.islower() or (len(before) == 2 and before.isalpha()))
 
 
 def _without_escapes(text: str) -> str:

@@ -49,6 +49,7 @@ _FIELD = re.compile(
     r"""(?<![\w.-])([\w.-]{1,128})["']?\s{0,64}[=:]\s{0,64}(?:"([^"]*)"|'([^']*)'|(?!//\w+[.:/@])([^\s;&,]+))"""
 )
 _SETTING = re.compile(r"""([\w.-]++)[\s:=]++([^"'].*)|<([\w.-]++)[^>]*+>([^<]+)<.*""")  # a line without quotes
+_SECTION = re.compile(r"\[+[\w.:/-]+\]+|</?[\w.:-]+/?>|[\w.-]+:")  # a heading in INI, TOML, XML or YAML
 _PASSWORD_DIRECTIVE = re.compile(r"(?i)[\w.-]*(?:pass|password|masterauth)")
 _ITEM = re.compile(r"""[^\s,;:"'\[\]{}<>()@/|=]{8,}""")
 _LONG_RUN = re.compile(r"[A-Za-z0-9+]{16}")  # a key in base64 may begin like a path
@@ -170,8 +171,13 @@ def _shell_words(script: str) -> list[str]:
 
 
 def file_variables(name: str, content: bytes) -> dict[str, str]:
-    """A file's content as variables. It may be a configuration, so of several lines only the values count."""
-    lines = [] if len(content) > FILE_BYTES_MAX else content.decode("utf-8-sig", "replace").strip().splitlines()
+    """A file's content as variables. It may be a configuration, so of several lines only the values count.
+
+    A database or another binary file has none: its text is the application's data.
+    """
+    if len(content) > FILE_BYTES_MAX or b"\0" in content:
+        return {}
+    lines = content.decode("utf-8-sig", "replace").strip().splitlines()
     if len(lines) == 1 and (" " not in lines[0] or is_secret_name(name)):
         return {name: lines[0]}
     values = (each for line in lines for each in _values_in(line.strip()))
@@ -180,13 +186,13 @@ def file_variables(name: str, content: bytes) -> dict[str, str]:
 
 def settings_variables(content: bytes) -> dict[str, str]:
     """The values of a file that may hold secrets. It may also be a script, whose sentences must stay readable."""
-    values = {} if b"\0" in content else file_variables("", content)
+    values = file_variables("", content)
     return {name: value for name, value in values.items() if " " not in value or is_secret_name(name)}
 
 
 def _values_in(line: str) -> Iterator[tuple[str, str]]:
     yield from (fields := list(_fields(line)))
-    if " " not in line and (line.endswith("=") or not fields):
+    if " " not in line and (line.endswith("=") or not fields) and not _SECTION.fullmatch(line):
         yield "", line
     if (setting := _SETTING.fullmatch(line)) and is_secret_name(key := setting[1] or setting[3]):
         yield key, (value := setting[2] or setting[4])

@@ -100,10 +100,10 @@ def test_a_web_hook_gets_the_words_as_they_are_and_its_address_from_a_file(hook:
     [got] = hook.got
     assert (got["title"], got["message"], got["type"]) == (MESSAGE.title, MESSAGE.body, "failure")
     (tmp_path / "hook.url").write_text("one\ntwo\n")
-    with pytest.raises(Misconfigured, match="must contain exactly one line"):
+    with pytest.raises(Misconfigured, match=r"is empty|has more than one line|is longer than"):
         channel.send(target, MESSAGE)
     (tmp_path / "hook.url").unlink()
-    with pytest.raises(Misconfigured, match=r"oncall cannot be read: .*hook.url: No such file"):
+    with pytest.raises(Misconfigured, match=r"oncall: .*hook.url cannot be read: No such file"):
         channel.send(target, MESSAGE)
 
 

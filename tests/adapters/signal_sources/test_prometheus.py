@@ -179,7 +179,8 @@ def test_a_secret_that_cannot_be_sent_is_not_told(tmp_path: Path, secret: str) -
         found, why = source.read({Pair(service="a", signal="jobs"): definition()})
     told = why + repr(found)
     assert "hunter2" not in told
-    assert "token is not one line" in told
+    assert "/token " in told
+    assert "one line" in told
 
 
 def test_sources_that_hang_share_the_time_of_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from fleetwarden.adapters.files.secret_files import SECRET_BYTES_MAX, read_secret
 from fleetwarden.app.auth.identity import Unauthenticated, authenticate
 from fleetwarden.app.auth.initial_token import first_admin_token, watched
 from fleetwarden.app.settings import SECRETS, Settings, load_settings
 from fleetwarden.app.settings.rotating_secrets import StoreAddress
-from fleetwarden.app.settings.secret_files import SECRET_BYTES_MAX, read_secret
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.store.factory import open_store
 from fleetwarden.testing import FakeClock

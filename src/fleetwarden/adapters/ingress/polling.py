@@ -13,6 +13,7 @@ from typing import Any, Final
 import httpx2
 import msgspec
 
+from fleetwarden.adapters.files.secret_files import read_secret, read_token
 from fleetwarden.adapters.ingress import alertmanager, uptime_kuma
 from fleetwarden.adapters.ingress.limits import require_within, shape_of
 from fleetwarden.adapters.tls import accept_older_ca
@@ -94,18 +95,15 @@ class PolledSources:
         return context
 
     def _headers(self, poll: Polling) -> Mapping[str, str]:
-        if poll.bearer_file:
-            return {"Authorization": f"Bearer {self._secret(poll.bearer_file)}"}
-        if poll.password_file:
-            pair = f"{poll.username}:{self._secret(poll.password_file)}"
-            return {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
+        try:
+            if poll.bearer_file:
+                return {"Authorization": f"Bearer {read_token(self._folder / poll.bearer_file)}"}
+            if poll.password_file:
+                pair = f"{poll.username}:{read_secret(self._folder / poll.password_file)}"
+                return {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
+        except ValueError as error:
+            raise Retryable(str(error)) from error
         return {}
-
-    def _secret(self, name: str) -> str:
-        secret = (self._folder / name).read_text(encoding="utf-8").strip()
-        if not secret or not secret.isascii() or not secret.isprintable():
-            raise Retryable(f"{name} is not one line of printable ASCII")
-        return secret
 
 
 def _require_at_most(most: int, found: int, what: str) -> None:

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from fleetwarden.adapters.files.secret_files import read_key
 from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.domain.identifiers import SECOND, Micros
 
-KEY_BYTES_MAX: Final = 4096
 AGE_MAX: Final[Micros] = 300 * SECOND  # maximum skew of a signed timestamp
 _SIGNATURE_MAX = 256
 
@@ -46,8 +46,6 @@ def signature_problem(
 
 def _key(path: Path) -> bytes:
     try:
-        with path.open("rb") as file:
-            read = file.read(KEY_BYTES_MAX + 1)
-    except OSError:
+        return read_key(path)
+    except ValueError:  # `validate` gives the cause, which a sender must not learn
         return b""
-    return read.strip() if len(read) <= KEY_BYTES_MAX else b""

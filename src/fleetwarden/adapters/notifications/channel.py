@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from fleetwarden.adapters.files.secret_files import read_secret
 from fleetwarden.adapters.notifications.apprise_channel import AppriseService
 from fleetwarden.adapters.notifications.webhook import Webhook, host_of
 from fleetwarden.domain.errors import Misconfigured, Retryable
@@ -17,7 +18,6 @@ from fleetwarden.domain.notifications.parser import TARGETS_MAX, Target, is_http
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.system import Notice, Notifier
 
-LINE_BYTES_MAX: Final = 4096
 _CHAT_HOSTS: Final = ("hooks.slack.com", "discord.com", "discordapp.com", "chat.googleapis.com", "ntfy.sh")
 
 
@@ -108,11 +108,6 @@ def _url(folder: Path, target: Target) -> str:
 
 def _line(file: Path, what: str) -> str:
     try:
-        with file.open("rb") as opened:
-            content = opened.read(LINE_BYTES_MAX + 1)
-    except OSError as error:
-        raise Misconfigured(f"{what} cannot be read: {file}: {error.strerror}") from error
-    lines = content.decode("utf-8-sig", "replace").strip().splitlines()
-    if len(content) > LINE_BYTES_MAX or len(lines) != 1:
-        raise Misconfigured(f"{what}: {file} must contain exactly one line")
-    return lines[0].strip()
+        return read_secret(file)
+    except ValueError as error:
+        raise Misconfigured(f"{what}: {error}") from error

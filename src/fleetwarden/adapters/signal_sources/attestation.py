@@ -11,6 +11,7 @@ import hmac
 from collections.abc import Callable
 from pathlib import Path
 
+from fleetwarden.adapters.files.secret_files import read_key
 from fleetwarden.domain.signals.attestation import SentSample, signed_bytes
 from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
 
@@ -52,10 +53,7 @@ class KeyedAuthenticator:
 
     def _good(self, key: AttestationKey, message: bytes, signature: str) -> bool:
         if key.hmac_file:
-            secret = (self._folder / key.hmac_file).read_bytes().strip()
-            if not secret:
-                raise ValueError("an empty key")
-            wanted = hmac.new(secret, message, hashlib.sha256).hexdigest()
+            wanted = hmac.new(read_key(self._folder / key.hmac_file), message, hashlib.sha256).hexdigest()
             return hmac.compare_digest(wanted.encode(), signature.lower().encode())
         from cryptography.exceptions import InvalidSignature  # 7 MB, so imported only for an Ed25519 key
         from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey

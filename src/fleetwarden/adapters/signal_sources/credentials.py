@@ -5,6 +5,7 @@ from pathlib import Path
 
 import httpx2
 
+from fleetwarden.adapters.files.secret_files import read_secret, read_token
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.signals.attestation import Rejection
@@ -21,7 +22,7 @@ def failure(source: str, error: BaseException) -> Retryable:
 
 
 class Credentials:
-    """File names are relative to `folder`. The methods raise OSError for a file that cannot be read."""
+    """File names are relative to `folder`. An unusable secret raises Retryable, and a certificate OSError."""
 
     def __init__(self, spec: SourceSpec, folder: Path) -> None:
         self._spec = spec
@@ -33,12 +34,11 @@ class Credentials:
     def secret(self, name: str) -> str | None:
         if not name:
             return None
-        secret = (self._folder / name).read_bytes().decode(errors="replace").strip()
-        # A transport would refuse it, and show it in its error. Only a bearer token is sent without encoding.
-        if not secret.isprintable() or not (secret.isascii() or name != self._spec.bearer_file):
-            expected = "ASCII" if name == self._spec.bearer_file else "text"
-            raise Retryable(f"{self._spec.name} cannot be queried: {name} is not one line of printable {expected}")
-        return secret
+        read = read_token if name == self._spec.bearer_file else read_secret
+        try:
+            return read(self._folder / name)
+        except ValueError as error:
+            raise Retryable(f"{self._spec.name} cannot be queried: {error}") from error
 
     def certificates_state(self) -> tuple[int, ...]:
         """It changes when a certificate file does."""

@@ -8,7 +8,7 @@ import contextlib
 import os
 import shutil
 import stat
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from fleetwarden.adapters.disk import RESERVE_BYTES, WARNING_BYTES
@@ -16,6 +16,7 @@ from fleetwarden.adapters.files.reloading import EVENTS, NOTIFY, PLAYBOOKS, SIGN
 from fleetwarden.adapters.signal_sources.direct import library_problem
 from fleetwarden.app.config.check import check_notify, check_playbooks
 from fleetwarden.app.config.scaling_advice import scaling_advice
+from fleetwarden.app.config.secret_check import SecretFile, files_of_events, files_of_signals, secrets_in_clear
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.config.signal_check import undefined_signals
 from fleetwarden.app.diagnostics import sso
@@ -163,6 +164,8 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     for warning, hint in scaling_advice(fleet, signals, tick_s):
         found.append(Finding(check="scaling", level="warning", told=warning, hint=hint))
     found += _undefined_signals(settings, fleet)
+    hint = "pass it in a variable of an env_file, whose values are not stored"
+    found += [Finding(check="secrets", level="warning", told=each, hint=hint) for each in secrets_in_clear(fleet)]
     notifies = Tier.AUTO_NOTIFY in (policy.defaults.tier, *(rule.tier for rule in policy.rules))
     if notifies and not settings.config_file(NOTIFY).exists():
         message = "the policy uses auto_notify, but no notification target is configured: notices are only logged"
@@ -203,9 +206,18 @@ def _signals(settings: Settings) -> list[Finding]:
             warning = f"{spec.name} is read over AMQP, which counts no message that a worker is processing"
             hint = "use the management API: {type: rabbitmq, url: http://HOST:15672}"
             found.append(Finding(check="signals", level="warning", told=warning, hint=hint))
+    found += _secret_files("signals", settings, files_of_signals(file.current()))
     known = len(file.current().definitions)
     message = "1 signal is declared" if known == 1 else f"{known} signals are declared"
     return found or [Finding(check="signals", level="ok", told=message)]
+
+
+def _secret_files(check: str, settings: Settings, files: Iterable[SecretFile]) -> Iterator[Finding]:
+    """A missing file is only a warning, because the plane's host may have it."""
+    for file in files:
+        if file.name and (problem := file.problem(settings.config_dir)):
+            level: Level = "error" if os.path.lexists(settings.config_dir / file.name) else "warning"
+            yield Finding(check=check, level=level, told=problem, hint="until then this source does not work")
 
 
 def _playbooks(settings: Settings) -> list[Finding]:
@@ -244,6 +256,7 @@ def _events(settings: Settings) -> list[Finding]:
     file = EventsFile(settings.config_dir, log_problems=False)
     hint = UNTIL_CORRECTED
     found = [Finding(check="events", level="error", told=str(problem), hint=hint) for problem in file.problems]
+    found += _secret_files("events", settings, files_of_events(file.current()))
     known = len(file.current().sources)
     message = "1 source of events is declared" if known == 1 else f"{known} sources of events are declared"
     return found or [Finding(check="events", level="ok", told=message)]

@@ -24,9 +24,9 @@ from pydantic import (
 )
 
 from fleetwarden.adapters.files.documents import find_yaml, read_document
+from fleetwarden.adapters.files.secret_files import read_secret
 from fleetwarden.adapters.files.yaml_tree import decode
 from fleetwarden.app.settings import validators
-from fleetwarden.app.settings.secret_files import FILE_SUFFIX, read_secret
 from fleetwarden.app.settings.sections import (
     ApprovalSettings,
     CircuitBreakerSettings,
@@ -56,6 +56,7 @@ __all__ = [
     "load_settings",
 ]
 
+FILE_SUFFIX = "_FILE"  # every secret setting NAME can be given as NAME_FILE
 ENV_FILE = ".env"
 ENVIRONMENT = "environment"
 STORE_FILE = "fleetwarden.db"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import structlog
 
-from fleetwarden.app.settings.secret_files import read_secret
+from fleetwarden.adapters.files.secret_files import read_secret
 from fleetwarden.domain.errors import FleetError
 
 log = structlog.get_logger(__name__)

@@ -21,6 +21,7 @@ import httpx2
 import msgspec
 import yaml
 
+from fleetwarden.adapters.files.secret_files import read_token
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
 
@@ -58,7 +59,7 @@ class Context:
                 raise ValueError("impersonation is not supported")
             issued = self._exec(environment) if self.user.get("exec") else {}
             if token_file := self.user.get("tokenFile"):
-                issued["token"] = Path(token_file).read_text().strip()
+                issued["token"] = self._token_in(Path(token_file))
             fields = {**self.user, "token": self.user.get("token") or None, **issued, "exec": None, "tokenFile": None}
             user = msgspec.convert(fields, User)
             if user.token is not None and not _TOKEN.fullmatch(user.token):
@@ -82,6 +83,13 @@ class Context:
             raise _invalid(f"the proxy-url of context {self.name!r} needs the package socksio: install it") from error
         except (ConfigError, OSError, ValueError, LookupError, TypeError, httpx2.InvalidURL) as error:
             raise _invalid(f"cannot use context {self.name!r}: {error}") from error
+
+    def _token_in(self, file: Path) -> str:
+        try:
+            return read_token(file)
+        except ValueError as error:  # also while the file is being replaced
+            message = f"the token of context {self.name!r} is empty or malformed: {error}"
+            raise Retryable(message, hint="renew the credentials") from error
 
     def _exec(self, environment: Mapping[str, str]) -> dict[str, str]:
         plugin = self.user["exec"]

@@ -8,9 +8,9 @@ from base64 import urlsafe_b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from fleetwarden.adapters.files.secret_files import read_secret
 from fleetwarden.app.auth.sso.config import SsoFile
 from fleetwarden.app.settings import Settings
-from fleetwarden.app.settings.secret_files import read_secret
 from fleetwarden.domain.oidc import JobSpec, ProviderSpec, SignInRefused
 from fleetwarden.ports.system import Clock
 

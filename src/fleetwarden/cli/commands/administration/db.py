@@ -141,7 +141,9 @@ def copy(
 def _address(given: str) -> str:
     if not given.startswith("@"):
         return given
+    from fleetwarden.adapters.files.secret_files import read_secret
+
     try:
-        return Path(given[1:]).read_text(encoding="utf-8").strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise Misconfigured(f"--to: {given[1:]} cannot be read: {error}") from error
+        return read_secret(Path(given[1:]))
+    except ValueError as error:
+        raise Misconfigured(f"--to: {error}") from error

@@ -1,0 +1,62 @@
+"""Check the secret files that signals.yml and events.yml name, and find secrets that fleet.yml spells out."""
+
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from fleetwarden.adapters.files.secret_files import read_key, read_secret, read_token
+from fleetwarden.domain.events.parser import EventsDocument
+from fleetwarden.domain.fleet import Fleet
+from fleetwarden.domain.secret_values import argument_variables, is_secret_name
+from fleetwarden.domain.signals.parser import SignalsDocument
+
+
+class SecretFile(NamedTuple):
+    """`name` is relative to the configuration folder, or "" if the source has no such file."""
+
+    source: str
+    name: str
+    read: Callable[[Path], object]
+
+    def problem(self, folder: Path) -> str:
+        try:
+            self.read(folder / self.name)
+        except ValueError as error:
+            return f"source {self.source}: {error}"
+        except OSError as error:
+            return f"source {self.source}: {folder / self.name} cannot be read: {error.strerror}"
+        return ""
+
+
+def files_of_signals(document: SignalsDocument) -> Iterator[SecretFile]:
+    for name, spec in document.sources.items():
+        yield SecretFile(name, spec.bearer_file, read_token)
+        yield SecretFile(name, spec.password_file, read_secret)
+        yield from (SecretFile(name, file, Path.read_bytes) for file in (spec.ca_file, spec.cert_file, spec.key_file))
+    for name, keys in document.keys.items():
+        yield from (SecretFile(name, key.hmac_file, read_key) for key in keys)
+
+
+def files_of_events(document: EventsDocument) -> Iterator[SecretFile]:
+    for name, source in document.sources.items():
+        yield from (SecretFile(name, file, read_key) for file in source.hmac_files)
+        if (poll := source.poll) is not None:
+            yield SecretFile(name, poll.bearer_file, read_token)
+            yield SecretFile(name, poll.password_file, read_secret)
+            yield from (SecretFile(name, file, Path.read_bytes) for file in poll.tls.values())
+
+
+def secrets_in_clear(fleet: Fleet) -> Iterator[str]:
+    """Yield one warning for each process whose `env` or `command` has a password."""
+    for service in fleet.services.values():
+        if (spec := service.process) is None:
+            continue
+        assignments = [f"{name}={value}" for name, value in spec.env.items() if name not in spec.env_file]
+        places = [key for key, words in (("env", assignments), ("command", spec.command)) if _has_secret(words)]
+        if places:
+            where = " and ".join(places)
+            yield f"{service.source}: {service.name} has a secret in {where}, so the store and its backups contain it"
+
+
+def _has_secret(words: Sequence[str]) -> bool:
+    return any(is_secret_name(name.rpartition("/")[2]) for name in argument_variables(words))
