@@ -1,9 +1,10 @@
-"""Parses the times and numbers in CSV cells. Their notation is inferred from the whole file, and never guessed."""
+"""Parses the times and numbers in CSV cells. Their notation follows from the file or an option, never a guess."""
 
 import math
 import re
 from datetime import UTC, datetime, tzinfo
 from enum import StrEnum
+from typing import NamedTuple
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 
@@ -25,8 +26,7 @@ _LOCAL_TIME = re.compile(
 )
 _DAY_FIRST = re.compile(r"(?<![\d/-])(?:1[3-9]|[23]\d)([/-])\d{1,2}\1\d{2}")
 _MONTH_FIRST = re.compile(r"(?<![\d/-])\d{1,2}([/-])(?:1[3-9]|[23]\d)\1\d{2}")
-_AMBIGUOUS = re.compile(r"[1-9][0-9]{0,2}[.,][0-9]{3}")
-_DECIMAL_COMMA = re.compile(r"(?<![\d,])(?:0,\d|\d{4,},\d|\d+,(?:\d{1,2}|\d{4,})(?![\d,]))")
+_AMBIGUOUS = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}")
 _GROUPED = {
     mark: re.compile(rf"[1-9][0-9]{{0,2}}(?:{separators}[0-9]{{3}})+(?:[{mark}][0-9]+)?")
     for mark, separators in ((".", r"[,\s'\u2019]"), (",", r"[.\s'\u2019]"))
@@ -34,10 +34,26 @@ _GROUPED = {
 
 
 class DateOrder(StrEnum):
-    """The order of day and month in a date such as 02/11/2026."""
+    """The order of day, month and year in a date such as 02/11/2026 or 26-11-02."""
 
     DMY = "dmy"
     MDY = "mdy"
+    YMD = "ymd"
+
+
+class DecimalMark(StrEnum):
+    """The separator before a number's fraction. The other one may group thousands."""
+
+    POINT = "."
+    COMMA = ","
+
+
+class Notation(NamedTuple):
+    """What the options say about a file. None leaves it to the file's other cells."""
+
+    zone: tzinfo = UTC
+    date_order: DateOrder | None = None
+    decimal_mark: DecimalMark | None = None
 
 
 class BadCell(Exception):
@@ -45,19 +61,23 @@ class BadCell(Exception):
 
 
 class AmbiguousDate(BadCell):
-    """A date whose day and month could be swapped."""
+    """A date whose parts could be swapped."""
 
 
 class Cells:
-    """The cell parser for one file, whose content is `text`."""
+    """The cell parser for one file, whose content is `text`.
 
-    def __init__(self, text: str, delimiter: str, zone: tzinfo = UTC, date_order: DateOrder | None = None) -> None:
-        self.zone = zone
+    Without a decimal mark, a number such as 1.250 gets a provisional value. If there is such an `ambiguous` number,
+    read the file again with the mark that `evident_mark` returns.
+    """
+
+    def __init__(self, text: str, notation: Notation) -> None:
+        self.zone, self._date_order, self._mark = notation
         self._text = text
-        self._date_order = date_order
-        self._has_commas = delimiter != "," and bool(re.search("[0-9],[0-9]", text))
-        self._decimal_comma = self._has_commas and bool(_DECIMAL_COMMA.search(text))
-        self._thousands_point = self._has_commas and bool(re.search(r"[0-9]\.[0-9]{3},[0-9]", text))
+        self.ambiguous: dict[DecimalMark, str] = {}  # the first such number with each separator
+        self._evident: set[DecimalMark] = set()  # the marks of the numbers that have only one reading
+        self._has_thousands_point = False
+        self._has_local_dates = False
 
     def time(self, text: str, *, fold: int = 0) -> Micros:
         """`fold` selects the second occurrence of a local time that repeats."""
@@ -87,6 +107,7 @@ class Cells:
         except ValueError:
             if not (parts := _LOCAL_TIME.fullmatch(" ".join(text.lower().split()))):
                 raise
+        self._has_local_dates = True
         year, month, day = self._date(parts)
         hour = int(parts["hour"] or 0)
         if parts["half"]:
@@ -98,9 +119,9 @@ class Cells:
         first, second, third = parts.group("first", "second", "third")
         if first.isalpha():
             year, month, day = third, first, second
-        elif len(first) == 4:
+        elif len(first) == 4 or (len(third) <= 2 and self._date_order is DateOrder.YMD):
             year, month, day = first, second, third
-        elif second.isalpha() or int(first) == int(second) or self._order(parts) is DateOrder.DMY:
+        elif second.isalpha() or (first == second and len(third) == 4) or self._order(parts) is DateOrder.DMY:
             year, month, day = third, second, first
         else:
             year, month, day = third, first, second
@@ -109,31 +130,47 @@ class Cells:
 
     def _order(self, parts: re.Match[str]) -> DateOrder:
         if self._date_order is None:
-            if parts["separator"] == "." or _DAY_FIRST.search(self._text):
-                self._date_order = DateOrder.DMY
-            elif _MONTH_FIRST.search(self._text):
-                self._date_order = DateOrder.MDY
-            else:
-                raise AmbiguousDate(f"{short(parts[0])} could be day first or month first: add --date-order dmy or mdy")
+            self._date_order = self._evident_order(parts)
+        if self._date_order is DateOrder.YMD:
+            raise BadCell(f"{short(parts[0])} does not begin with the year: correct --date-order")
         return self._date_order
+
+    def _evident_order(self, parts: re.Match[str]) -> DateOrder:
+        is_day_first = parts["separator"] == "." or _DAY_FIRST.search(self._text)
+        if not is_day_first and _MONTH_FIRST.search(self._text):
+            return DateOrder.MDY
+        if len(parts["third"]) <= 2:
+            raise AmbiguousDate(f"{short(parts[0])} could begin or end with the year: add --date-order dmy, mdy or ymd")
+        if not is_day_first:
+            raise AmbiguousDate(f"{short(parts[0])} could be day first or month first: add --date-order dmy or mdy")
+        return DateOrder.DMY
 
     def value(self, text: str) -> float:
         """A sample, or NaN for a gap."""
         text = text.strip()
-        decided = self._thousands_point or (self._decimal_comma and "," in text)
-        if self._has_commas and not decided and _AMBIGUOUS.fullmatch(text):
-            raise BadCell(f"the separator in {short(text)} could mark thousands or decimals: {_UNFORMATTED}")
-        if not self._thousands_point and (number := _number(text)) is not None:
-            return number
-        for mark in ",." if self._has_commas else ".":
-            digits = re.sub(f"[^0-9{mark}]", "", text) if _GROUPED[mark].fullmatch(text) else text
-            if (number := _number(digits.replace(mark, "."))) is not None:
+        if self._mark is None and _AMBIGUOUS.fullmatch(text):
+            self.ambiguous.setdefault(DecimalMark(text[-4]), text)
+            return 0.0
+        for mark in DecimalMark if self._mark is None else (self._mark,):
+            if (number := _number_with(mark, text)) is not None:
+                if "." in text or "," in text:
+                    self._evident.add(mark)
+                    self._has_thousands_point |= mark is DecimalMark.COMMA and "." in text
                 return number
         if re.fullmatch(r"[0-9][0-9.,]*\s?[^0-9.,]+", text):
             raise BadCell(f"invalid number {short(text)}: it has a unit; {_UNFORMATTED}")
+        if self._mark is not None and any(_number_with(mark, text) is not None for mark in DecimalMark):
+            raise BadCell(f"invalid number {short(text)}: expected a decimal {self._mark.name.lower()}")
         if (word := _WORDS.get(text.casefold())) is None:
             raise BadCell(f"invalid number {short(text)}: leave the cell empty if nothing was measured")
         return word
+
+    def evident_mark(self, delimiter: str) -> DecimalMark | None:
+        """The decimal mark that the cells read so far prove, if any."""
+        if self._evident == {DecimalMark.COMMA}:  # 1.250 beside 12,5 may still have been pasted from elsewhere
+            return DecimalMark.COMMA if self._has_thousands_point or DecimalMark.POINT not in self.ambiguous else None
+        is_plain = delimiter == "," and not self._has_local_dates and DecimalMark.COMMA not in self.ambiguous
+        return DecimalMark.POINT if self._evident == {DecimalMark.POINT} or (is_plain and not self._evident) else None
 
     def count(self, text: str) -> float:
         """A replica count, or NaN for a gap."""
@@ -141,6 +178,15 @@ class Cells:
         if not math.isnan(number) and (not 0 <= number <= COUNT_MAX or number % 1):
             raise BadCell(f"invalid replica count {short(text)}: expected a whole number")
         return number
+
+
+def _number_with(mark: DecimalMark, text: str) -> float | None:
+    """The number under this decimal mark, or None if the text is no such number."""
+    if _GROUPED[mark].fullmatch(text):
+        text = re.sub(f"[^0-9{mark}]", "", text)
+    elif mark is DecimalMark.COMMA and "." in text:
+        return None
+    return _number(text.replace(mark, "."))
 
 
 def _number(text: str) -> float | None:

@@ -11,7 +11,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence
-from datetime import UTC, tzinfo
+from datetime import UTC
 from itertools import pairwise
 from pathlib import Path
 from typing import NoReturn
@@ -19,7 +19,7 @@ from typing import NoReturn
 from fleetwarden.adapters.files.yaml_tree import encoding_problem
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.lab.csv_cells import AmbiguousDate, BadCell, Cells, DateOrder, short
+from fleetwarden.lab.csv_cells import AmbiguousDate, BadCell, Cells, Notation, short
 from fleetwarden.lab.recordings import GAP, TICKS_MAX, Recording
 
 PROBLEMS_SHOWN = 20
@@ -27,11 +27,12 @@ BYTES_MAX = 512 * 1024 * 1024
 TIME_HEADS = ("time", "timestamp", "at", "date", "ts", "datetime")
 REPLICAS = "replicas"
 TITLE_LINES_MAX = 20
+INFERRED = Notation()
 _SEP_LINE = re.compile(r'"?sep=([,;|\t])"?(?=[\r\n])')
 _HEADER = re.compile(rf'(?i)(?:^|[,;|\t]) *"?(?:{"|".join(TIME_HEADS)})"? *(?:[,;|\t]|$)')
 
 
-def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC, date_order: DateOrder | None = None) -> Recording:
+def read_csv(path: Path, signals: Sequence[str], notation: Notation = INFERRED) -> Recording:
     """The recording in that file.  Raises Misconfigured naming each bad line."""
     name = str(path)
     try:
@@ -48,13 +49,12 @@ def read_csv(path: Path, signals: Sequence[str], zone: tzinfo = UTC, date_order:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         raise Misconfigured(f"{name} cannot be read", [encoding_problem(name, error)]) from error
-    return parse_csv(text, name, signals, zone, date_order)
+    return parse_csv(text, name, signals, notation)
 
 
-def parse_csv(
-    text: str, name: str, signals: Sequence[str], zone: tzinfo = UTC, date_order: DateOrder | None = None
-) -> Recording:
+def parse_csv(text: str, name: str, signals: Sequence[str], notation: Notation = INFERRED) -> Recording:
     """The recording in that text.  `signals`: which columns are wanted.  Raises Misconfigured naming each bad line."""
+    whole = text
     if declared := _SEP_LINE.match(text):
         text = text[declared.end() :]
     lines = io.StringIO(text, newline="")
@@ -62,16 +62,26 @@ def parse_csv(
     first_line = text[lines.tell() : lines.tell() + 1000].lstrip()
     delimiter = declared[1] if declared else next(iter(re.findall("[,;|\t]", re.sub('"[^"]*"', "", first_line))), ",")
     rows = csv.reader(lines, strict=True, delimiter=delimiter, skipinitialspace=True)
-    reader = _Reading(name, signals, Cells(text[lines.tell() :], delimiter, zone, date_order))
+    cells = Cells(text[lines.tell() :], notation)
+    reader = _Reading(name, signals, cells)
     if title and not declared:
         reader.notes.append(f"the header is in line {title + 1}; the lines above it are ignored")
+    ambiguous_line = 0
     try:
         for row in rows:
             if any(map(str.strip, row)):
                 reader.take(title + rows.line_num, row)
+            if cells.ambiguous and not ambiguous_line:
+                ambiguous_line = title + rows.line_num
     except csv.Error as error:
         reader.problem(title + rows.line_num, f"invalid CSV: {error}")
-    return reader.recording()
+    if not cells.ambiguous:
+        return reader.recording()
+    if (mark := cells.evident_mark(delimiter)) is None:
+        number = short(next(iter(cells.ambiguous.values())))
+        reason = f"the separator in {number} could mark thousands or decimals: add --decimal-mark point or comma"
+        raise Misconfigured(f"{name} cannot be used", [Problem(name, ambiguous_line, reason)])
+    return parse_csv(whole, name, signals, notation._replace(decimal_mark=mark))
 
 
 def _skip_title(lines: io.StringIO) -> int:

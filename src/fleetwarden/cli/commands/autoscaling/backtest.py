@@ -24,6 +24,7 @@ def backtest(
     page: replay.PageOption = None,
     timezone: replay.ZoneOption = None,
     date_order: replay.DateOrderOption = None,
+    decimal_mark: replay.DecimalMarkOption = None,
 ) -> None:
     """Replay recorded load against a service's autoscaling configuration."""
     from fleetwarden.cli.render.backtest import show
@@ -37,7 +38,7 @@ def backtest(
     blocks = replay.blocks_of(call, service, compare or ())
     names = wanted_signals(blocks)
     document = replay.signals_of(call)
-    recording, notes = replay.recording_of(call, options, service, names, document, timezone, date_order)
+    recording, notes = replay.recording_of(call, options, service, names, document, timezone, date_order, decimal_mark)
     max_age_s = min(
         (definition.max_age_s for name in names if (definition := document.definition(service, name))), default=120.0
     )

@@ -72,7 +72,12 @@ ZoneOption = Annotated[
     str | None, typer.Option("--timezone", metavar="ZONE", help="Zone of CSV times that have none. Default: UTC.")
 ]
 DateOrderOption = Annotated[
-    Literal["dmy", "mdy"] | None, typer.Option("--date-order", help="Order of day and month in ambiguous CSV dates.")
+    Literal["dmy", "mdy", "ymd"] | None,
+    typer.Option("--date-order", help="Order of day, month and year in ambiguous CSV dates."),
+]
+DecimalMarkOption = Annotated[
+    Literal["point", "comma"] | None,
+    typer.Option("--decimal-mark", help="Separator before the fraction in ambiguous CSV numbers, such as 1.250."),
 ]
 PageOption = Annotated[Path | None, typer.Option("--html", metavar="OUT", help="Write an HTML report with charts.")]
 
@@ -149,15 +154,18 @@ def recording_of(
     document: SignalsDocument,
     zone: str | None,
     date_order: str | None,
+    decimal_mark: str | None,
 ) -> tuple[Recording, list[str]]:
     if options.csv is not None:
-        from fleetwarden.lab.csv_cells import DateOrder
+        from fleetwarden.lab.csv_cells import DateOrder, DecimalMark, Notation
         from fleetwarden.lab.csv_recordings import read_csv
 
-        recording = read_csv(options.csv, names, zone_of(zone), DateOrder(date_order) if date_order else None)
+        order = DateOrder(date_order) if date_order else None
+        mark = DecimalMark[decimal_mark.upper()] if decimal_mark else None
+        recording = read_csv(options.csv, names, Notation(zone_of(zone), order, mark))
         return recording, list(recording.notes)
-    if zone or date_order:
-        raise Misconfigured("--timezone and --date-order apply to --signals only")
+    if zone or date_order or decimal_mark:
+        raise Misconfigured("--timezone, --date-order and --decimal-mark apply to --signals only")
     from fleetwarden.app.storage.data_dir import system_clock
     from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
 

@@ -62,6 +62,7 @@ def tune(
     page: replay.PageOption = None,
     timezone: ZoneOption = None,
     date_order: replay.DateOrderOption = None,
+    decimal_mark: replay.DecimalMarkOption = None,
 ) -> None:
     """Find the cheapest scaling block that serves a recorded load."""
     from dataclasses import replace
@@ -89,7 +90,9 @@ def tune(
         recorded_replicas=recorded_replicas,
     )
     csv_zone = None if signals is None else timezone
-    recording, notes = replay.recording_of(call, options, service, [signal], document, csv_zone, date_order)
+    recording, notes = replay.recording_of(
+        call, options, service, [signal], document, csv_zone, date_order, decimal_mark
+    )
     tuning = tuner.tune(at_ticks(recording), blocks, goal, curves=page is not None, progress=_progress)
     tuning = replace(tuning, notes=[*notes, *tuning.notes])
     if page is not None:
