@@ -195,7 +195,7 @@ class Call:
 
     def _renewed(self, token: str) -> Callable[[], str]:
         """Read the token's file for each request, since a platform may replace a short-lived token."""
-        from fleetwarden.adapters.files.secret_files import read_secret
+        from fleetwarden._secret_files import read_secret
 
         file = self.settings.fleet_token_file
 

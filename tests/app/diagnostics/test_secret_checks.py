@@ -2,7 +2,7 @@
 
 import pytest
 
-from fleetwarden.adapters.files.secret_files import read_key, read_secret, read_token
+from fleetwarden._secret_files import read_key, read_secret, read_token
 from fleetwarden.app.diagnostics.doctor import examine_files
 
 URL = "http://127.0.0.1:9"

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from fleetwarden.adapters.files.secret_files import SECRET_BYTES_MAX, read_secret
+from fleetwarden._secret_files import SECRET_BYTES_MAX, read_secret
 from fleetwarden.app.auth.identity import Unauthenticated, authenticate
 from fleetwarden.app.auth.initial_token import first_admin_token, watched
 from fleetwarden.app.settings import SECRETS, Settings, load_settings

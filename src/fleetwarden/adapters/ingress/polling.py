@@ -13,7 +13,7 @@ from typing import Any, Final
 import httpx2
 import msgspec
 
-from fleetwarden.adapters.files.secret_files import read_secret, read_token
+from fleetwarden._secret_files import read_secret, read_token
 from fleetwarden.adapters.ingress import alertmanager, uptime_kuma
 from fleetwarden.adapters.ingress.limits import require_within, shape_of
 from fleetwarden.adapters.tls import accept_older_ca

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from fleetwarden.adapters.files.secret_files import read_key
+from fleetwarden._secret_files import read_key
 from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.domain.identifiers import SECOND, Micros
 

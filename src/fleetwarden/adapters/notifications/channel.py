@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from fleetwarden.adapters.files.secret_files import read_secret
+from fleetwarden._secret_files import read_secret
 from fleetwarden.adapters.notifications.apprise_channel import AppriseService
 from fleetwarden.adapters.notifications.webhook import Webhook, host_of
 from fleetwarden.domain.errors import Misconfigured, Retryable

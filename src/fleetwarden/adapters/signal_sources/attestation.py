@@ -11,7 +11,7 @@ import hmac
 from collections.abc import Callable
 from pathlib import Path
 
-from fleetwarden.adapters.files.secret_files import read_key
+from fleetwarden._secret_files import read_key
 from fleetwarden.domain.signals.attestation import SentSample, signed_bytes
 from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import httpx2
 
-from fleetwarden.adapters.files.secret_files import read_secret, read_token
+from fleetwarden._secret_files import read_secret, read_token
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.signals.attestation import Rejection

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from fleetwarden.adapters.files.secret_files import read_key, read_secret, read_token
+from fleetwarden._secret_files import read_key, read_secret, read_token
 from fleetwarden.domain.events.parser import EventsDocument
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.secret_values import argument_variables, is_secret_name

@@ -23,8 +23,8 @@ from pydantic import (
     ValidationError,
 )
 
+from fleetwarden._secret_files import read_secret
 from fleetwarden.adapters.files.documents import find_yaml, read_document
-from fleetwarden.adapters.files.secret_files import read_secret
 from fleetwarden.adapters.files.yaml_tree import decode
 from fleetwarden.app.settings import validators
 from fleetwarden.app.settings.sections import (

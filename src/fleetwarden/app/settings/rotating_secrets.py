@@ -8,7 +8,7 @@ from pathlib import Path
 
 import structlog
 
-from fleetwarden.adapters.files.secret_files import read_secret
+from fleetwarden._secret_files import read_secret
 from fleetwarden.domain.errors import FleetError
 
 log = structlog.get_logger(__name__)

@@ -21,7 +21,7 @@ import httpx2
 import msgspec
 import yaml
 
-from fleetwarden.adapters.files.secret_files import read_token
+from fleetwarden._secret_files import read_token
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
 

@@ -8,7 +8,7 @@ from base64 import urlsafe_b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from fleetwarden.adapters.files.secret_files import read_secret
+from fleetwarden._secret_files import read_secret
 from fleetwarden.app.auth.sso.config import SsoFile
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.oidc import JobSpec, ProviderSpec, SignInRefused

@@ -141,7 +141,7 @@ def copy(
 def _address(given: str) -> str:
     if not given.startswith("@"):
         return given
-    from fleetwarden.adapters.files.secret_files import read_secret
+    from fleetwarden._secret_files import read_secret
 
     try:
         return read_secret(Path(given[1:]))
