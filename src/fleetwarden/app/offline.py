@@ -17,6 +17,7 @@ from fleetwarden.app.updates.operations import UpdateOperations
 from fleetwarden.controllers.execution.recovery import Recovery
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
+from fleetwarden.controllers.state.config_snapshots import last_good_policy
 from fleetwarden.domain.wall_time import follow
 from fleetwarden.ports.system import Clock
 
@@ -66,6 +67,12 @@ class Offline:
             configuration=configuration,
             record_tokens=lambda: TokenRecord(settings).update(self.store),
         )
+
+    def last_policy(self) -> tuple[str, str]:
+        """Return the name and text of the policy that a plane last used, or else of the configuration folder's."""
+        in_folder = next(text for text in self.configuration.current().texts if text.kind == "policy")
+        policy = self.store.read(last_good_policy) or in_folder
+        return policy.name, policy.body
 
     def close(self) -> None:
         self._mark.advance(self.store)

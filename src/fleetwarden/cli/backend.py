@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
-from typing import Any, Protocol, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.domain.errors import Retryable
@@ -17,6 +17,14 @@ from fleetwarden.presentation.times import instant_of
 
 Item = dict[str, Any]
 POLL_S = 0.25
+
+
+class PolicyInForce(NamedTuple):
+    """The text of a policy file, and the teams that own a service."""
+
+    name: str
+    text: str
+    owners: set[str]
 
 
 class Backend(Protocol):
@@ -35,6 +43,9 @@ class Backend(Protocol):
 
     def ledger_text(self, digest: str) -> Item:
         """Return a configuration snapshot."""
+
+    def policy_in_force(self) -> PolicyInForce:
+        """Return the running plane's policy, or else the last one that a plane has used."""
 
     def suggestions(self, progress: Callable[[float], None]) -> Item:
         """Analyse the ledger for policy suggestions. `progress` gets 0 to 1."""
@@ -97,6 +108,12 @@ class RemoteBackend:
     def ledger_text(self, digest: str) -> Item:
         return self._get(f"/ledger/texts/{quoted(digest)}")
 
+    def policy_in_force(self) -> PolicyInForce:
+        kept = self.ledger_text(self._get("/policy")["digest"])
+        return PolicyInForce(
+            kept["name"], kept["body"], {each["owner"] or "" for each in self._get("/services")["items"]}
+        )
+
     def suggestions(self, progress: Callable[[float], None]) -> Item:
         state = self._post("/policy/suggestions", {})
         while state["running"] or not (state["report"] or state["error"]):
@@ -154,7 +171,7 @@ class LocalBackend:
         self._lists, self._administration = offline.lists, offline.administration
         self._incidents, self._updates = offline.incidents, offline.updates
         self._store, self._configuration = offline.store, offline.configuration
-        self._ledger = offline.ledger
+        self._ledger, self._last_policy = offline.ledger, offline.last_policy
         self._caller = local_admin()
 
     def knows(self, secret: str | None) -> bool:
@@ -188,6 +205,10 @@ class LocalBackend:
         if topic == "incidents":
             return dict(self._incidents.show(self._caller, name))
         return dict(self._lists.show(self._caller, topic, name))
+
+    def policy_in_force(self) -> PolicyInForce:
+        owners = {service.owner for service in self._configuration.current().last_good_fleet.services.values()}
+        return PolicyInForce(*self._last_policy(), owners)
 
     def suggestions(self, progress: Callable[[float], None]) -> Item:
         from fleetwarden.app.actions.suggestion_report import suggestion_report

@@ -6,8 +6,16 @@ interprets patterns.
 """
 
 import re
-from fnmatch import translate
+import string
+from collections import deque
+from collections.abc import Collection, Iterable
+from fnmatch import fnmatchcase, translate
+from itertools import takewhile
 
+type Token = tuple[bool, str]  # whether it is a literal character, and its text
+
+_STAR = (False, "*")
+_NAME_CHARACTERS = "x" + string.ascii_letters + string.digits + "-_.:@/+"
 _SET_IN_NAME = re.compile(r"\[(?:[*?\[]|![^\]]+|(?:[0-9]-[0-9]|[a-z]-[a-z]|[A-Z]-[A-Z])+)\]")
 _PATTERN_LIKE = re.compile(
     r"""\[(?!bot\])[^\]]+\] | \([^()]*\|[^()]*\) | \{[^{}]*,[^{}]*\}  # alternatives
@@ -23,11 +31,12 @@ class Glob:
     (`[0-9a-f]`), a negation (`[!g]`) or an escaped wildcard (`[*]`, `[?]`, `[[]`).
     """
 
-    __slots__ = ("_match", "core", "exact", "literals", "pattern", "prefix", "unclosed")
+    __slots__ = ("_match", "core", "exact", "literals", "pattern", "prefix", "tokens", "unclosed")
 
     def __init__(self, pattern: str, *, sets: bool = True) -> None:
         self.pattern = pattern
         tokens, self.unclosed = _tokens(pattern, sets=sets)
+        self.tokens = tuple(tokens)
         wild = [at for at, (literal, _) in enumerate(tokens) if not literal]
         self.exact = not wild
         self.literals = len(tokens) - len(wild)
@@ -67,9 +76,9 @@ def escape_name(name: str) -> str:
     return re.sub(r"[*?]|\[(?!bot\])", r"[\g<0>]", name)
 
 
-def _tokens(pattern: str, *, sets: bool) -> tuple[list[tuple[bool, str]], bool]:
+def _tokens(pattern: str, *, sets: bool) -> tuple[list[Token], bool]:
     """Split into (is literal, text) tokens the way fnmatch reads them; and whether a `[` is never closed."""
-    tokens: list[tuple[bool, str]] = []
+    tokens: list[Token] = []
     unclosed = False
     at, end = 0, len(pattern)
     while at < end:
@@ -88,3 +97,52 @@ def _tokens(pattern: str, *, sets: bool) -> tuple[list[tuple[bool, str]], bool]:
         tokens.append((literal, pattern[at : at + step]))
         at += step
     return tokens, unclosed
+
+
+def examples(globs: Collection[Glob], states_max: int) -> list[str]:
+    """Return one shortest name for each combination of these patterns that a name can match, the empty one included.
+
+    It searches the product of the patterns' automata. Raises ValueError if that has more than `states_max` states.
+    """
+    patterns = [glob.tokens for glob in globs]
+
+    def closed(places: Iterable[tuple[int, int]]) -> frozenset[tuple[int, int]]:
+        """Add the places after each `*`, which may match nothing. A place is a pattern's number and a position."""
+        found = set()
+        for number, start in places:
+            stars = takewhile(lambda token: token == _STAR, patterns[number][start:])
+            found |= {(number, start + skipped) for skipped in range(1 + len(list(stars)))}
+        return frozenset(found)
+
+    queue = deque([("", closed((number, 0) for number in range(len(patterns))))])
+    seen: set[frozenset[tuple[int, int]]] = set()
+    by_matches: dict[frozenset[int], str] = {}
+    while queue:
+        name, places = queue.popleft()
+        if name:
+            by_matches.setdefault(frozenset(number for number, at in places if at == len(patterns[number])), name)
+        awaited = [(number, at, patterns[number][at]) for number, at in places if at < len(patterns[number])]
+        for char in _distinct_characters({token for _, _, token in awaited}):
+            after = closed((number, at + (token != _STAR)) for number, at, token in awaited if _accepts(token, char))
+            if after not in seen:
+                seen.add(after)
+                queue.append((name + char, after))
+        if len(seen) > states_max:
+            raise ValueError("the patterns overlap in too many ways")
+    return list(by_matches.values())
+
+
+def _accepts(token: Token, char: str) -> bool:
+    is_literal, text = token
+    return text == char if is_literal else fnmatchcase(char, text)
+
+
+def _distinct_characters(tokens: Collection[Token]) -> list[str]:
+    """Return one character for each way in which these tokens can respond."""
+    literals = sorted({text for is_literal, text in tokens if is_literal})
+    wild = [token for token in tokens if not token[0]]
+    others: dict[tuple[bool, ...], str] = {}
+    for char in _NAME_CHARACTERS:
+        if char not in literals:
+            others.setdefault(tuple(_accepts(token, char) for token in wild), char)
+    return [*others.values(), *literals]

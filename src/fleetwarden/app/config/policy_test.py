@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from fleetwarden.adapters.files.documents import find_yaml, read_document, read_tree
+from fleetwarden.adapters.files.documents import Document, find_yaml, read_document, read_tree
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.app.responses.rulings import ExplainedRuling
@@ -44,6 +44,11 @@ def policy_of(path: Path | None) -> Policy:
         return SHIPPED
     document = read_document(path, str(path))
     return read_policy(document.tree(), text_digest=document.fingerprint)
+
+
+def policy_in(text: str, name: str) -> Policy:
+    """Load a policy from its stored text. Raises Misconfigured."""
+    return read_policy(Document(Path(name), name, data=text.encode()).tree(), text_digest="")
 
 
 def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:

@@ -49,7 +49,12 @@ from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.commands import Command, decide_command
 from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, Exemption, strictest
-from fleetwarden.domain.policy.document import account_of, caller_rules, deciding_rule, general_rule, pending_limit
+from fleetwarden.domain.policy.document import (
+    account_of,
+    deciding_rule,
+    pending_limit,
+    verification_rules,
+)
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.explain import Considered, explain
 from fleetwarden.domain.policy.parser import read_override
@@ -493,14 +498,11 @@ class PolicyContext:
     def _unverified(self, request: ActionRequest) -> str:
         """The first `verified_on` of the rules that bind that a deploy does not meet, or ""."""
         policy, services = self.configuration.policy, self.configuration.last_good_fleet.services
-        finals = (*policy.finals.matching(request), *(each for each in self._rules if each.final))
         version = str(request.params.get("version") or request.params.get("image") or "")
         service = services.get(request.target) or Service(name=request.target)
-        deciding = deciding_rule(policy, self._rules, request)
-        general = general_rule(policy, self._rules, request) if deciding and deciding.per_caller else None
-        for rule in (deciding, general, *caller_rules(policy, self._rules, request).rules, *finals):
-            required = rule.verified_on if rule is not None and rule.matches(request) else None
-            if rule and required and (reason := unverified(self.tx, required, service, version, services.values())):
+        for rule in verification_rules(policy, self._rules, request):
+            required = rule.verified_on
+            if required and (reason := unverified(self.tx, required, service, version, services.values())):
                 return f"{reason} ({rule.where})"
         return ""
 

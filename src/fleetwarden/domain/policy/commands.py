@@ -154,6 +154,16 @@ def decide_command(
     return _ruling(policy, Verdict.ALLOW, None, reason)
 
 
+def refused_commands(policy: Policy, request: ActionRequest) -> frozenset[str]:
+    """The forms of command that the rules refuse to the caller of this request, if they are judged as its kind."""
+    forms = {
+        "commands": Command(kind=request.kind),
+        "overrides": Command(kind=request.kind, pin=Pin.SET),
+        "claims": Command(kind=request.kind, decided=True),
+    }
+    return frozenset(name for name, command in forms.items() if _refusing_rule(policy, (), command, request))
+
+
 def _ruling(policy: Policy, verdict: Verdict, rule: Rule | None, reason: str) -> Ruling:
     return Ruling(
         verdict=verdict,

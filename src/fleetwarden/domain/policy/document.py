@@ -186,6 +186,15 @@ def account_of(policy: Policy, overrides: Sequence[Rule], request: ActionRequest
     return request.requested_by if named else ""
 
 
+def verification_rules(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> list[Rule]:
+    """The rules whose `verified_on` binds a deploy."""
+    finals = (*policy.finals.matching(request), *(each for each in overrides if each.final))
+    deciding = deciding_rule(policy, overrides, request)
+    general = general_rule(policy, overrides, request) if deciding and deciding.per_caller else None
+    rules = (deciding, general, *caller_rules(policy, overrides, request).rules, *finals)
+    return [rule for rule in rules if rule is not None and rule.verified_on and rule.matches(request)]
+
+
 def pending_limit(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
     """The rule with the lowest `max_pending` among all that match, whichever decides. Overrides come first."""
     for rules in ([each for each in overrides if each.matches(request)], policy.callers.matching(request)):

@@ -36,6 +36,7 @@ from fleetwarden.domain.policy.document import (
     general_rule,
     pending_limit,
 )
+from fleetwarden.domain.policy.inputs import Rows
 from fleetwarden.domain.policy.rules import STRICTNESS, Defaults, Rule
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.specs.windows import MaintenanceWindow
@@ -128,6 +129,31 @@ def decide(
         message = f"{type(error).__name__}: {error}"
         denial = refuse(policy, "error", f"policy evaluation failed: {message}")
         return replace(denial, reason=f"denied, because {denial.reason}; see the log, then retry")
+
+
+class Limit(NamedTuple):
+    """A rate limit or blast radius, and whose actions it counts: 0 a caller's, 1 the shared ones too, 2 everyone's."""
+
+    most: int
+    window_s: int
+    scope: int
+
+
+class Constraints(NamedTuple):
+    """What the rules that bind a request require of it, whatever the time and the budgets. `where` is their source."""
+
+    where: str
+    tier: Tier
+    rate_limits: tuple[Limit, ...]
+    blast_radii: tuple[Limit, ...]
+    windows: tuple[MaintenanceWindow, ...]
+    approvers: Approvers | None
+    max_pending: int | None
+
+
+def constraints_of(policy: Policy, request: ActionRequest) -> Constraints:
+    """Return what `decide` would check the request against, without any override."""
+    return _Walk(policy, (), request, Rows(()), Situation(), 0, None, None).constraints()
 
 
 def refuse(policy: Policy, code: str, reason: str, *, rule: str = "internal error") -> Ruling:
@@ -331,6 +357,24 @@ class _Walk:
             others = [bound.approvers for bound in self.bounds if bound is not self.decider]
             return combined(self.decider.approvers, others)
         return each_of([own, *(bound.approvers for bound in self.bounds if bound.final or own is None)])
+
+    def constraints(self) -> Constraints:
+        self.observing = self.request.kind in OBSERVING_KINDS
+        self._bind()
+        counts_everyone = bool(self.policy.caller_selections)  # otherwise all actions are shared ones
+        scopes = [(each, 0 if each.per_caller else 1 + (each.final and counts_everyone)) for each in self.bounds]
+        limiting = pending_limit(self.policy, self.overrides, self.request) if self.account else None
+        return Constraints(
+            where=self.decider.where,
+            tier=self.tier,
+            rate_limits=tuple(Limit(each.rate.max, each.rate.window_s, scope) for each, scope in scopes if each.rate),
+            blast_radii=tuple(
+                Limit(each.blast.max_targets, each.blast.window_s, scope) for each, scope in scopes if each.blast
+            ),
+            windows=tuple(each.window for each in self.bounds if each.window),
+            approvers=self.approvers(),
+            max_pending=None if limiting is None else limiting.max_pending,
+        )
 
     def _accounts(self, bound: _Bound) -> Accounts:
         """Whose uses a limit counts for a caller with its own budgets. Other requests count only the shared ones."""

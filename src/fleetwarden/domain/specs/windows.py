@@ -54,6 +54,21 @@ class MaintenanceWindow:
         """Whether the automatic tiers may act at the store time `now`."""
         return self._contains(to_wall(now))
 
+    def is_within(self, other: MaintenanceWindow) -> bool:
+        """Whether it is provably closed whenever the other is. Two zones may drift apart, so they must be the same."""
+        if self.zone_name != other.zone_name:
+            return False
+        mine, theirs = self._minutes_by_day(), other._minutes_by_day()
+        if other.except_dates:  # a date closes the window that opens on it, so compare each day's window alone
+            return other.except_dates <= self.except_dates and all(mine[day] <= theirs.get(day, set()) for day in mine)
+        return set().union(*mine.values()) <= set().union(*theirs.values())
+
+    def _minutes_by_day(self) -> dict[int, set[int]]:
+        """The minutes of the week in which it is open, by the day on which it opens."""
+        end = self.end_minute + MINUTES_A_DAY * (self.end_minute < self.start_minute)
+        minutes, week = range(self.start_minute, end), len(DAYS) * MINUTES_A_DAY
+        return {day: {(day * MINUTES_A_DAY + minute) % week for minute in minutes} for day in self.days}
+
     def _contains(self, now: Micros) -> bool:
         if self.zone is UTC and self.every_day:
             minute = now // _MINUTE_US % MINUTES_A_DAY

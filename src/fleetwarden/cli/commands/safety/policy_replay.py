@@ -1,10 +1,10 @@
-"""`policy replay`: stream the ledger's decisions through a candidate policy."""
+"""`policy replay`: compare a candidate policy with the one in force, and stream the ledger's decisions through it."""
 
 import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -12,6 +12,10 @@ from fleetwarden.app.cursors import cursor_at
 from fleetwarden.cli.backend import Backend
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.identifiers import parse_id
+from fleetwarden.presentation.labels import counted
+
+if TYPE_CHECKING:
+    from fleetwarden.domain.policy.strictness import Loosening
 
 PAGE = 500
 
@@ -20,17 +24,25 @@ def replay(
     call: Call,
     file: Annotated[Path, typer.Argument(metavar="FILE", help="Candidate policy.")],
     tightened: Annotated[bool, typer.Option("--tightened", help="Also list the tightened decisions.")] = False,
-    check: Annotated[bool, typer.Option("--check", help="Exit 1 if any decision is loosened.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Exit 1 if anything is loosened.")] = False,
 ) -> None:
-    """Decide the recorded requests under another policy, and list every loosened decision."""
-    from fleetwarden.app.config.policy_test import policy_of
+    """List what another policy loosens, and the recorded requests that it would have decided more leniently."""
+    from fleetwarden.app.config.policy_test import policy_in, policy_of
     from fleetwarden.domain.policy.replay import Replay, change_of
+    from fleetwarden.domain.policy.strictness import loosenings
 
-    candidate = Replay(policy_of(file))
+    policy = policy_of(file)
+    candidate = Replay(policy)
     counts, separator = dict.fromkeys(("loosened", "tightened", "unchanged", "skipped"), 0), ""
     with call.authority() as backend:
+        current = backend.policy_in_force()
+        looser = [_plain(each) for each in loosenings(policy_in(current.text, current.name), policy, current.owners)]
         if call.as_json:
-            call.screen.raw('{"changes": [')
+            call.screen.raw(f'{{"loosenings": {json.dumps(looser)}, "changes": [')
+        for each in [] if call.as_json else looser:
+            example = f", as for {each['example']}" if each["example"] else ""
+            line = "looser  {key}: {before} → {after} ({rule_source})".format(**each)
+            call.screen.line(line + example, indent=4, tone="warn")
         for decision in _oldest_first(backend):
             ruling = candidate.decide(decision)
             change = change_of(decision["verdict"], ruling)
@@ -50,9 +62,21 @@ def replay(
     if call.as_json:
         call.screen.raw(f'], "counts": {json.dumps(counts)}}}')
     else:
-        call.screen.line(", ".join(f"{count:,} {change}" for change, count in counts.items()))
-    if check and counts["loosened"]:
+        decisions = ", ".join(f"{count:,} {change}" for change, count in counts.items())
+        call.screen.line(f"{counted(len(looser), 'loosening')} of the policy in force; recorded decisions: {decisions}")
+    if check and (looser or counts["loosened"]):
         raise typer.Exit(1)
+
+
+def _plain(loosening: Loosening) -> dict[str, str]:
+    example = ""
+    if (request := loosening.example) is not None:
+        selectors = {name: getattr(request, name) for name in ("group", "substrate", "direction", "source")}
+        selectors |= {"person": request.requested_by, "token": request.token, "teams": " ".join(request.teams)}
+        details = ", ".join(f"{name} {value}" for name, value in selectors.items() if value)
+        example = f"{request.kind} {request.target} ({details})"
+    key, before, after, where, _ = loosening
+    return {"key": key, "before": before, "after": after, "rule_source": where, "example": example}
 
 
 def _oldest_first(backend: Backend) -> Iterator[dict[str, Any]]:
