@@ -37,6 +37,7 @@ from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_own_name, require_shardable
+from fleetwarden.app.config.last_valid import last_valid_copies
 from fleetwarden.app.config.selection import SelectedConfiguration
 from fleetwarden.app.console.activity import Activity
 from fleetwarden.app.console.releases import FleetReleases
@@ -63,7 +64,7 @@ from fleetwarden.app.fleet.versions import VersionViews
 from fleetwarden.app.ledger.export import LedgerExport
 from fleetwarden.app.ledger.history import History
 from fleetwarden.app.listing import Lists
-from fleetwarden.app.offline import configuration_of, last_valid_copies
+from fleetwarden.app.offline import configuration_of
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s

@@ -2,7 +2,6 @@
 
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
 from fleetwarden.adapters.files.folder import ConfigurationFolder
-from fleetwarden.adapters.files.last_valid import LastValidCopies
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.app.actions.administration import Administration
 from fleetwarden.app.incidents.operations import IncidentViews
@@ -34,11 +33,6 @@ def configuration_of(settings: Settings, clock: Clock) -> ConfigurationFolder:
         freeze_folders=(settings.config_dir, settings.fleet_data_dir),
         generated=settings.generated,
     )
-
-
-def last_valid_copies(settings: Settings) -> LastValidCopies | None:
-    """Generated files have none: they are written at each start, and one that is gone was switched off."""
-    return None if settings.generated else LastValidCopies(settings.fleet_data_dir, settings.config_dir)
 
 
 class Offline:

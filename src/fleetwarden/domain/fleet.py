@@ -19,6 +19,7 @@ from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import RunningImage
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.secret_values import has_named_secret
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
@@ -191,6 +192,10 @@ class ProcessSpec(Record):
         if self.stop_scope == "main" or "worker" not in words or words.isdisjoint(("celery", "rq")):
             return []
         return [("a scale-down sends SIGTERM to the processes that run its jobs", "set process.stop_scope: main")]
+
+    def keys_with_secrets(self) -> list[str]:
+        assignments = [f"{name}={value}" for name, value in self.env.items() if name not in self.env_file]
+        return [key for key, words in (("env", assignments), ("command", self.command)) if has_named_secret(words)]
 
     def definition(self, version: str) -> str:
         """Probes and the stop grace are left out: an edit of only those applies to the replicas that run."""

@@ -96,6 +96,11 @@ def argument_variables(*commands: Sequence[str]) -> dict[str, str]:
     return {f"argument {number}/{name}": value for number, (name, value) in enumerate(dict.fromkeys(literal))}
 
 
+def has_named_secret(words: Sequence[str]) -> bool:
+    """Whether an option, an assignment or a URL among these words has a password."""
+    return any(is_secret_name(name.rpartition("/")[2]) for name in argument_variables(words))
+
+
 def _values_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
     """Each value with its name. A word with spaces may be a script, and is searched as a command too."""
     yield from (("secret", password) for password in _short_option_passwords(words))

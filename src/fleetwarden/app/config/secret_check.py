@@ -1,13 +1,12 @@
 """Check the secret files that signals.yml and events.yml name, and find secrets that fleet.yml spells out."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from fleetwarden._secret_files import read_key, read_secret, read_token
 from fleetwarden.domain.events.parser import EventsDocument
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.secret_values import argument_variables, is_secret_name
 from fleetwarden.domain.signals.parser import SignalsDocument
 
 
@@ -46,17 +45,15 @@ def files_of_events(document: EventsDocument) -> Iterator[SecretFile]:
             yield from (SecretFile(name, file, Path.read_bytes) for file in poll.tls.values())
 
 
+@runtime_checkable
+class _MayHoldSecrets(Protocol):
+    def keys_with_secrets(self) -> list[str]:
+        """The keys of this substrate block that have a password in their values."""
+
+
 def secrets_in_clear(fleet: Fleet) -> Iterator[str]:
-    """Yield one warning for each process whose `env` or `command` has a password."""
+    """Yield one warning for each service whose entry spells out a password."""
     for service in fleet.services.values():
-        if (spec := service.process) is None:
-            continue
-        assignments = [f"{name}={value}" for name, value in spec.env.items() if name not in spec.env_file]
-        places = [key for key, words in (("env", assignments), ("command", spec.command)) if _has_secret(words)]
-        if places:
-            where = " and ".join(places)
+        spec: object = service.spec
+        if isinstance(spec, _MayHoldSecrets) and (where := " and ".join(spec.keys_with_secrets())):
             yield f"{service.source}: {service.name} has a secret in {where}, so the store and its backups contain it"
-
-
-def _has_secret(words: Sequence[str]) -> bool:
-    return any(is_secret_name(name.rpartition("/")[2]) for name in argument_variables(words))

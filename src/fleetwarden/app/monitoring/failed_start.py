@@ -4,8 +4,8 @@ from fleetwarden.adapters.deadlines import DeadlineChannel
 from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.adapters.system import SystemClock
+from fleetwarden.app.config.last_valid import last_valid_copies
 from fleetwarden.app.monitoring.direct_alert import AlertContext, DirectAlert
-from fleetwarden.app.offline import last_valid_copies
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.settings import Settings
 from fleetwarden.ports.configuration import ConfigurationSource
