@@ -208,7 +208,8 @@ class LocalBackend:
 
     def policy_in_force(self) -> PolicyInForce:
         owners = {service.owner for service in self._configuration.current().last_good_fleet.services.values()}
-        return PolicyInForce(*self._last_policy(), owners)
+        name, text = self._last_policy()
+        return PolicyInForce(name, text, owners)
 
     def suggestions(self, progress: Callable[[float], None]) -> Item:
         from fleetwarden.app.actions.suggestion_report import suggestion_report

@@ -103,7 +103,8 @@ def loosenings(current: Policy, candidate: Policy, owners: Collection[str] = ())
 def _of_options(current: Options, candidate: Policy) -> Iterator[Loosening]:
     for name in Options.__struct_fields__:
         old, new = getattr(current, name), getattr(candidate.options, name)
-        if not OPTIONS.get(name, operator.eq)(new, old):
+        is_as_strict = OPTIONS[name](new, old) if name in OPTIONS else new == old
+        if not is_as_strict:
             yield Loosening(name, str(old).lower(), str(new).lower(), candidate.source)
 
 
