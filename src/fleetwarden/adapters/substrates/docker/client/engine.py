@@ -11,6 +11,7 @@ from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from copy import copy
 from importlib.util import find_spec
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
@@ -36,6 +37,7 @@ RACE_REPEATS = 9
 API_MAX = "1.51"  # later versions cannot tell a declared MAC address from a generated one
 OUTPUT_MAX = 131_072  # bytes
 STREAM_IDLE_S = 300  # a silent stream may be a dead connection
+STREAM_CHUNK = 512  # bytes; a read of a stream without chunked encoding waits until it has that many
 _TYPE_BITS = 0x8F280000  # of a file mode as the engine reports it; a regular file has none of them
 _NETWORK_AND_IMAGE_EVENTS = ("connect", "disconnect", "pull", "push", "load", "tag", "untag", "delete")
 
@@ -252,7 +254,7 @@ class Engine:
             options = {"params": query, "headers": self.credentials(image)}
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             with _request(client, "POST", "/images/create", stream=True, timeout=timeout, **options) as response:
-                yield from (json.loads(line) for line in response.iter_lines() if line)
+                yield from json_lines(response.iter_content(STREAM_CHUNK))
 
     @contextmanager
     def events(self, actions: Sequence[str]) -> Iterator[CancellableStream[Json]]:
@@ -271,7 +273,7 @@ class Engine:
             timeout = (READ_TIMEOUT_S, STREAM_IDLE_S)
             response = _request(client, "GET", "/events", params=query, stream=True, timeout=timeout)
         with response:  # the stream's `close` only ends a read, and leaves the socket open if there is none
-            stream = (json.loads(line) for line in response.iter_lines() if line)
+            stream = json_lines(response.iter_content(STREAM_CHUNK))
             yield CancellableStream(self._podman_events(stream) if self.is_podman else stream, response)
 
     def _podman_events(self, stream: Iterator[Json]) -> Iterator[Json]:
@@ -380,6 +382,19 @@ def _access_to(socket: Path) -> str:
         how = "group_add" if in_container else "usermod --append --groups"
         advice = f"add the plane's user to the socket's group ({how} {group})"
     return f"{advice}; under SELinux, also set security_opt label=disable" if in_container else advice
+
+
+def json_lines(chunks: Iterable[bytes]) -> Iterator[Json]:
+    """Parse a stream of JSON lines in linear time. An event has its container's labels, so a line may be huge."""
+    line = bytearray()
+    for chunk in chain(chunks, [b"\n"]):
+        *ends, rest = chunk.split(b"\n")
+        for end in ends:
+            line += end
+            if line.strip():
+                yield json.loads(line)
+            line.clear()
+        line += rest
 
 
 def _without_markup(text: str) -> str:
