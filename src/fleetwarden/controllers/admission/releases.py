@@ -30,6 +30,7 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.releases.application_release import key_of
 from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.releases.progression import Running
+from fleetwarden.domain.releases.retrials import shares_failure
 from fleetwarden.domain.releases.rollback import as_observed
 from fleetwarden.domain.releases.standing import has_returned, undoes_own_change
 from fleetwarden.domain.rollouts.steps import is_rolling
@@ -86,7 +87,7 @@ class ReleaseDetector:
                 due += [services[name]] * _recovers_beside_fix(tx, before, seen[name])
                 continue
             after = as_observed(before, services[name], seen[name])
-            if after is not before or _need(tx, after, services[name], seen):
+            if after is not before or _need(tx, after, services[name], seen) or shares_failure(after, seen[name]):
                 due += [services[name]] * is_settled(tx, name)
             elif name in running and not after.is_open:
                 self._recorded[name] = running[name]
@@ -102,6 +103,8 @@ class ReleaseDetector:
                     self._watch(tx, history, history.released, _Need.RECOVERY, observed)
                 continue
             history = releases.observed(tx, service, seen[service.name])
+            if (unjudged := shares_failure(history, seen[service.name])) is not None:
+                _withdraw_quarantine(tx, service.name, unjudged)
             if history.last_tried is not None:
                 take_turns(tx, key_of(history.last_tried))
                 history = tx.releases.of(service.name)  # it may have been called back
@@ -181,6 +184,13 @@ def _need(
     fails_alone = has_failed(observed) and (observed.ready or not mixed)
     visible = (is_healthy(observed) or fails_alone) and not outage
     return (release, _Need.VERDICT) if new or (visible and not alerts_against(tx, history, release)) else None
+
+
+def _withdraw_quarantine(tx: Tx, name: str, release: Release) -> None:
+    releases.not_judged(tx, name, release)
+    for row in tx.quarantines.standing([name]):
+        if row.watch_seq == release.watch_seq:
+            tx.quarantines.clear(row.seq, by="deploy_watch", note="the earlier version fails too")
 
 
 def _recovers(tx: Tx, history: History, release: Release, observed: ObservedService) -> bool:

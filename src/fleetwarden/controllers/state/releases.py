@@ -7,7 +7,7 @@ from fleetwarden.controllers.state import update_holds
 from fleetwarden.controllers.state.application_reports import may_be_kept, parts_of
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision
 from fleetwarden.domain.fleet import ObservedService, Service
-from fleetwarden.domain.releases import progression
+from fleetwarden.domain.releases import progression, retrials
 from fleetwarden.domain.releases.history import History, Release, Rollback
 from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.domain.releases.rollback import as_observed
@@ -73,6 +73,10 @@ def watch_ended(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, rolls_back
 
 def reopened(tx: Tx, service: str, release: Release) -> None:
     _change(tx, service, lambda history: progression.reopened(history, release))
+
+
+def not_judged(tx: Tx, service: str, release: Release) -> None:
+    _change(tx, service, lambda history: retrials.not_judged(history, release.number))
 
 
 def recalled(tx: Tx, service: str) -> None:

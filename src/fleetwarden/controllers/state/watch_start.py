@@ -12,6 +12,7 @@ import msgspec
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.watch_finish import end_watch
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Source, stands_for_intent
+from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, describe_replicas
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, Origin, Release
@@ -98,6 +99,9 @@ def fail_rollout(
     watch = open_watch(tx, _of_release(_draft(tx.now(), record, outcome, before, window_s), release), before)
     cause = next((cause for code, cause in _CAUSES.items() if failed_by(outcome, code)), FailureCause.HALTED)
     failure = failure_cause(record.rollout, outcome)
+    halt = None if record.rollout is None else record.rollout.halt
+    if release is not None and halt is not None and halt.reason.code == Halted.FAILED_IN_OUTAGE:
+        releases.not_judged(tx, watch.service, release)
     return end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, failure=failure, cause=cause))
 
 

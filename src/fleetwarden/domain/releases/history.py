@@ -110,6 +110,7 @@ class Release(Record, omit_defaults=True):
     # After a failure
     failure: Failure | None = None
     rollback: Rollback | None = None
+    unjudged: bool = False  # something outside its image explains its failure, so it is tried once more
     relapsed: bool = False  # its service has failed another watch since; `failure` keeps the first cause
     recheck_at: Micros = 0  # no watch of its recovery begins earlier
     # A person can do both of these, in either order, so they are no enum.
@@ -222,7 +223,7 @@ class Release(Record, omit_defaults=True):
 
         Only the plane's own deploys and edits are quarantined. Another tool has to withdraw its own release.
         """
-        return self.has_failed and self.origin in (Origin.DEPLOY, Origin.EDIT, Origin.FOLLOW)
+        return self.has_failed and not self.unjudged and self.origin in (Origin.DEPLOY, Origin.EDIT, Origin.FOLLOW)
 
     @property
     def undecided(self) -> bool:

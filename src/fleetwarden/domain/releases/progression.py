@@ -239,6 +239,7 @@ def _withheld(history: History, rollback: Release) -> tuple[str, ...]:
     is_automatic = rollback.undoes is not None
     if is_automatic:
         left = [each for each in left if each.has_failed or each.cause is FailureCause.NOT_PULLED]
+        left = [each for each in left if not each.unjudged]
     names = dict.fromkeys((*(each.revision.version for each in left), *history.withheld))
     return tuple(name for name in names if name != rollback.revision.version)[:WITHHELD_MAX]
 

@@ -190,6 +190,8 @@ def _failed(turn: Turn, failure: Reason) -> Rollout:
         return replace(reverting(rollout), retries=rollout.retries + 1)
     if outage:
         return halted(rollout, SHARED_OUTAGE, Halted.FAILED_IN_OUTAGE.of(failure=failure, outage=outage))
+    if outage := turn.situation.unawaited_outage:
+        return halted(rollout, NOT_UP, Halted.FAILED_IN_OUTAGE.of(failure=failure, outage=outage))
     return halted(rollout, NOT_UP, failure)
 
 

@@ -71,7 +71,7 @@ def leaves_gap(rollout: Rollout) -> bool:
 def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
     """Return the rollout's new state and its next step. With neither a step nor a `wait`, it has finished."""
     if rollout.stopped or situation.application.stopped:  # nothing may keep the application from serving again
-        situation = replace(situation, held="", unapproved="", outage="")
+        situation = replace(situation, held="", unapproved="", outage="", unawaited_outage=situation.outage)
     viewed = data_states.as_viewed(_counted(rollout, view), view, situation)
     decision = _with_reservation(_decide(viewed, view, situation), view, situation)
     if decision.step is None and decision.wait is None:  # only the cleanup after its jobs may be left

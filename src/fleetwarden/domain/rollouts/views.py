@@ -93,6 +93,7 @@ class Situation(Record):
     block: RolloutBlock = RolloutBlock()
     held: str = ""  # why nothing may begin now, such as a freeze
     outage: str = ""  # describes a dependency that is down
+    unawaited_outage: str = ""  # the same, if the rollout has stopped every replica and so must not wait for it
     occupied: str = ""  # describes another action on a workload that the rollout needs for itself
     unapproved: str = ""  # why the next replica requires an approval that the rollout does not have
     forbidden: bool = False  # the policy forbids a halted rollout that has stopped every replica

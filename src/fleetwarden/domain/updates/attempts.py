@@ -119,8 +119,9 @@ def _absent(history: History, follower: Follower, digest: str) -> Attempt:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being rolled back")
     if last.cleared or last.cause in (FailureCause.TOGETHER, FailureCause.NOT_PULLED):
         return Attempt()
-    if last.cause is FailureCause.ALREADY_DOWN:
-        reason = "it did not end the outage, and is tried again once the service is up"
+    if last.cause is FailureCause.ALREADY_DOWN or last.unjudged:
+        cause = "it failed during an outage" if last.unjudged else "it did not end the outage"
+        reason = f"{cause}, and is tried again once the service is up"
         return Attempt() if observed.status is ServiceStatus.UP else Attempt(stage=Stage.UNDONE, reason=reason)
     if last.phase is Phase.WATCHING and observed.reverted:  # its watch is about to fail
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is being watched")
