@@ -1,4 +1,4 @@
-"""Copy the data of an updated service whose container has crashed and stays down.
+"""Copy the data of a service whose container has crashed and stays down.
 
 A prune removes such a container, and then its volumes. The copy goes once that container, or the plane's replacement
 for it, runs again, since the service then still has its data. Otherwise only a person removes the copy.
@@ -59,7 +59,7 @@ class CrashCopies:
         rollout = self._service.rollout
         is_managed = self._endpoint.engine.acting and self._service.mode is Mode.LIVE
         wants_copies = rollout.snapshot is not None and not rollout.reversible
-        return is_managed and wants_copies and self._endpoint.state.has_copies(self._selector)
+        return is_managed and wants_copies
 
     def _stays_down(self, replica: Replica) -> bool:
         container = replica.container
