@@ -74,16 +74,14 @@ def test_the_writes_of_a_crashed_release_outlast_a_prune_of_its_volume(world, ri
 
 
 @pytest.mark.deep
-def test_the_copy_after_a_crash_goes_once_the_service_runs_again(world, rig, notes):
-    notes.up(None, restart="no")
-    notes.push(f"test ! -e /data/fault || exit 3; {SERVES}")
-    assert notes.ended("deploy") == ["succeeded"]
+def test_a_service_that_was_never_updated_is_copied_after_a_crash_until_it_runs_again(world, rig, notes):
+    notes.up(None, restart="no", command=f"test ! -e /data/fault || exit 3; {SERVES}")
     notes.on_data("touch /data/fault")
     rig.crash("shop-web-1")
     eventually(lambda: [each for each in notes.copies() if each["occasion"] == "crash" and each["complete"]])
     notes.on_data("rm /data/fault")
     rig.docker("start", "shop-web-1")
-    eventually(lambda: [each["occasion"] for each in notes.copies()] == ["deploy"])
+    eventually(lambda: notes.copies() == [])
 
 
 def test_a_release_that_has_listened_keeps_its_writes_until_a_person_decides(world, notes):
@@ -162,12 +160,13 @@ def test_a_person_takes_lists_and_exports_a_copy(world, rig, notes):
 def test_files_outside_the_volumes_are_saved_and_named(world, rig, notes):
     notes.up(None)
     script = "mkdir -p /app/uploads /app/cache; echo rows >/app/uploads/list.json; echo x >/app/cache/page"
-    rig.docker("exec", "shop-web-1", "sh", "-c", script)
-    notes.push(SERVES)
+    rig.docker("exec", "shop-web-1", "sh", "-c", f"{script}; echo old >/app/key; echo same >/app/name")
+    notes.push(f"mkdir /app; echo new >/app/key; echo same >/app/name; {SERVES}")
     assert notes.ended("deploy") == ["succeeded"]
     [saved] = [each for each in notes.copies() if each["occasion"] == "files"]
-    assert (saved["unique_writes"], exported(world, saved["id"])) == (True, {"app/uploads/list.json": "rows\n"})
-    assert "the new container lacks /app/uploads/list.json" in str(world.ask("/actions"))
+    files = {"app/uploads/list.json": "rows\n", "app/key": "old\n", "app/name": "same\n"}
+    assert (saved["unique_writes"], exported(world, saved["id"])) == (True, files)
+    assert "lacks /app/uploads/list.json and has other content in /app/key, which" in str(world.ask("/actions"))
 
 
 @pytest.mark.parametrize("worker", [pytest.param(False, marks=pytest.mark.deep), True])

@@ -1,10 +1,9 @@
 """Save the files that a container has added outside its mounts, before its replacement deletes it.
 
 They become a copy of their own, whose folder `1` stands for the container's root. They are not put into the new
-container. If that lacks any of them, only a person removes the copy.
+container. Unless that has each of them with the same content, only a person removes the copy.
 """
 
-import itertools
 import json
 import math
 import posixpath
@@ -14,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client import helper_containers
-from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import archives, copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
 from fleetwarden.adapters.substrates.docker.data.places import within
@@ -26,7 +25,7 @@ from fleetwarden.domain.rollouts.snapshots import Occasion
 from fleetwarden.domain.sentences import listed
 
 _ADDED = 1
-COMPARED_MAX, NAMED_MAX = 200, 3
+NAMED_MAX = 3
 _DISPOSABLE = re.compile(
     r"^/(bin|boot|dev|lib\w*|proc|run|sbin|sys|package|command)(/|$)"
     r"|^/usr/(local/)?(bin|include|lib\w*|sbin|share/(ca-certificates|doc|fonts|man|tesseract[\w-]*))(/|$)"
@@ -57,7 +56,7 @@ def _parents(path: str) -> Iterator[str]:
 
 
 def save(operation: Operation, old: Container, new: Container) -> str:
-    """Save the files of a stopped container. Return a note if its successor lacks any, or "". Raises EngineError."""
+    """Save the files of a stopped container. Return a note, or "" if its successor has them too. Raises EngineError."""
     engine, service = operation.engine, operation.call.service
     try:
         changes = engine.changes(old.id, SEARCH_S)
@@ -74,18 +73,27 @@ def save(operation: Operation, old: Container, new: Container) -> str:
         return ""
     snapshot = digest([operation.call.key, old.id])[-10:]
     size_kb = _store(operation, old, snapshot, paths)
-    roots = set(paths)
-    files = (each["Path"] for each in changes if each["Path"] not in folders)
-    saved = (each for each in files if each in roots or not roots.isdisjoint(_parents(each)))
-    missing = [each for each in itertools.islice(saved, COMPARED_MAX) if engine.size_of_file(new.id, each) is None]
-    facts = {"complete": True, "size_kb": size_kb, "unrestored": bool(missing)}
+    missing, changed = _compared(engine, old, new, paths)
+    facts = {"complete": True, "size_kb": size_kb, "unrestored": bool(missing or changed)}
     operation.endpoint.state.record_copy(operation.spec.selector, snapshot, **facts)
     _remove_older(operation)
-    if not missing:
+    if not (missing or changed):
         return ""
     command = f"fleetwarden snapshots export {service.name} {snapshot} | docker cp - {labels.replica_name(new.name)}:/"
-    names = listed(missing[:NAMED_MAX], len(missing))
-    return f"the new container lacks {names}, which the old one had outside its volumes (to return them: {command})"
+    findings = {"lacks": missing, "has other content in": changed}
+    found = " and ".join(f"{verb} {listed(each[:NAMED_MAX], len(each))}" for verb, each in findings.items() if each)
+    return f"the new container {found}, which the old one had outside its volumes (to return them: {command})"
+
+
+def _compared(engine: Engine, old: Container, new: Container, paths: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Return the old container's files at or below these paths that the new one lacks, and those that differ there."""
+    before, after = dict[str, bytes](), dict[str, bytes]()
+    for path in paths:
+        before |= archives.digests_of(engine, old.id, path)
+        if engine.size_of_file(new.id, path) is not None:
+            after |= archives.digests_of(engine, new.id, path)
+    changed = [path for path, content in before.items() if after.get(path, content) != content]
+    return sorted(before.keys() - after.keys()), sorted(changed)
 
 
 def _store(operation: Operation, old: Container, snapshot: str, paths: Sequence[str]) -> int:

@@ -5,6 +5,7 @@ import io
 import json
 import re
 import tarfile
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -16,10 +17,12 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
 SEARCH_S, TRIES = 600.0, 2
 UNLISTED = "the engine did not list its changed files, so a database outside its volumes may be lost with its container"
+_AT_RISK = "is in no volume, so a new container would start without it"
 _DISPOSABLE = re.compile(
     r"^/(dev|run|usr/(lib|share)|var/(log|run))/|^/etc/(aliases|mail/|pki/|postfix/|sasl)"
     r"|/tmp/|/nssdb/|(?i:cache|celerybeat)"
 )
+_JOURNAL = re.compile(r"(.+)(-wal|-journal|\.wal)")
 _MODIFIED, _DELETED = 0, 2
 COMPARED_BYTES_MAX = 64 * 2**20
 NOT_OFFERED = (401, 403, 404, 501)  # as by a proxy
@@ -35,9 +38,17 @@ def database_in_layer(engine: Engine, container: Container, timeout_s: float) ->
     kinds = {each["Path"]: each["Kind"] for each in changes if each["Kind"] != _DELETED and each["Path"] not in mounts}
     databases = sorted(each for each in kinds if DATABASE_FILE.search(each) and not _DISPOSABLE.search(each))
     written = (each for each in databases if kinds[each] != _MODIFIED or not _is_as_in_image(engine, container, each))
+    if journal := next(_journals_of_mounted_files(kinds, mounts), ""):
+        remedy = "mount the database's folder instead of its file"
+        return f"its database's journal {journal[:200]} {_AT_RISK} ({remedy})"
     found = next(written, "")
     remedy = "move it to a volume, or to a tmpfs if it is disposable"
-    return found and f"its database {found[:200]} is in no volume, so a new container would start without it ({remedy})"
+    return found and f"its database {found[:200]} {_AT_RISK} ({remedy})"
+
+
+def _journals_of_mounted_files(paths: Iterable[str], mounts: Collection[str]) -> Iterator[str]:
+    """A database that is mounted alone keeps its journal beside it, in the layer. That may have committed rows."""
+    return (path for path in sorted(paths) if (found := _JOURNAL.fullmatch(path)) and found[1] in mounts)
 
 
 def _is_as_in_image(engine: Engine, container: Container, path: str) -> bool:
