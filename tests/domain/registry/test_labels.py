@@ -185,7 +185,7 @@ def test_a_label_sets_jobs_or_a_snapshot_only_where_hooks_are_allowed(selector, 
     ("selector", "before", "problem"),
     [
         ("", "{command: [dump]}", "give its Docker selector hooks: true"),
-        (", hooks: true", "{command: [dump], service: db}", "cannot set before.service"),
+        ("", "{command: [dump], service: db}", "give its Docker selector hooks: true"),
         (", hooks: true", "{command: [dump]}", ""),
     ],
 )
@@ -194,6 +194,13 @@ def test_a_label_sets_a_backup_only_where_hooks_are_allowed_and_else_stops_updat
     web = fleet.services["web"]
     assert problem in warnings
     assert (web.rollout.before is None, web.follow is None) == (bool(problem), bool(problem))
+
+
+def test_a_label_names_a_backup_in_another_service_only_within_a_compose_project():
+    labels = {"follow": "digest", "rollout.before": "{command: [dump], service: db}"}
+    assert labelled(labels, selector=", hooks: true")[0].services["web"].rollout.before.service == "db"
+    fleet, warnings = labelled(labels, {"docker": {"container": "web"}}, ", hooks: true")
+    assert (fleet.services["web"].follow, "a service of the same Compose project" in warnings) == (None, True)
 
 
 @pytest.mark.parametrize(

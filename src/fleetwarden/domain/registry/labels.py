@@ -2,7 +2,7 @@
 
 Whoever can label a workload is trusted less than whoever edits fleet.yml. Labels therefore never choose policy, group,
 owner or mode, nor make the plane call another host. Only where their selector allows hooks do they run a command, in
-their own container.
+their own container or another of their Compose project.
 """
 
 import re
@@ -123,8 +123,6 @@ def _switched(follow: JsonValue, default_track: JsonValue) -> JsonValue:
 
 def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
     remedy = "declare the service in fleet.yml"
-    if isinstance(before := rollout.get("before"), dict) and "service" in before:
-        return f"before.service; {remedy}"
     if isinstance(snapshot := rollout.get("snapshot"), dict) and "image" in snapshot:
         return f"snapshot.image; {remedy}"
     guarded = next(
