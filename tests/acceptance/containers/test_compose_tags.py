@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.acceptance.containers.test_applications import SELF_APPROVAL
 from tests.acceptance.containers.test_revisions import finished
 from tests.acceptance.containers.test_updates import await_states, check, compose, manage, registry, update
 from tests.live.recovery.waiting import wait_for
@@ -91,7 +92,7 @@ def photos(rig, registry, folder):
     """Two images whose version is one variable of an env file, which both also read."""
     for name in ("server", "ml"):
         registry.push(name, "v2.7.4", "2.7.4")
-    labels = {"fleetwarden.follow": "minor", "fleetwarden.follow.set": "photos"}
+    labels = {"fleetwarden.follow": "minor"}
     common = {"network_mode": "none", "env_file": [".env"], "labels": labels}
     services = {name: common | {"image": f"{registry.host}/{name}:${{PHOTOS_VERSION}}"} for name in ("server", "ml")}
     services["server"]["volumes"] = ["library:/data"]
@@ -124,6 +125,34 @@ def test_a_shared_variable_is_written_and_an_unwritable_one_holds_the_update(wor
     )
     assert rig.inspect(".Id", "photos-server-1", "photos-ml-1") == compose_up()
     assert (rig.version("photos-server-1"), rig.version("photos-ml-1")) == ("2.7.5", "2.7.5")
+
+
+@pytest.mark.deep
+def test_a_shared_variable_is_written_back_once_every_member_has_gone_back(world, rig, registry, tmp_path):
+    def roll_back(name, count):
+        world.run("rollback", name, "--keep-data", "--reason", "it is wrong")
+        for approval in world.ask("/approvals?state=pending")["items"]:
+            assert world.run("approvals", "grant", approval["id"]).code == 0
+        wait_for(lambda: finished(world, "rollback_service") == ["succeeded"] * count, lambda: world.run("status").out)
+
+    def await_version(version):
+        wait_for(lambda: f"=v{version}\n" in (tmp_path / ".env").read_text(), lambda: str(world.ask("/actions")))
+
+    compose_up = photos(rig, registry, tmp_path)
+    manage(world)
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    for name in ("server", "ml"):
+        registry.push(name, "v2.7.5", "2.7.5")
+    check(world)
+    wait_for(lambda: len(world.ask("/watches?state=success")["items"]) == 2, lambda: world.run("updates").out)
+    await_version("2.7.5")
+    roll_back("photos-server", 1)
+    assert "ml uses the same value" in str(world.ask("/actions"))
+    await_version("2.7.5")
+    roll_back("photos-ml", 2)
+    await_version("2.7.4")
+    compose_up()
+    assert (rig.version("photos-server-1"), rig.version("photos-ml-1")) == ("2.7.4", "2.7.4")
 
 
 def test_a_digest_in_the_file_holds_a_service_with_a_follow_label(world, rig, registry, tmp_path):

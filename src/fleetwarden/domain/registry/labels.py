@@ -41,6 +41,7 @@ class LabelRequests(Record, omit_defaults=True):
     unhonoured: Mapping[str, str] = {}  # by label: why, or its substitute
     guards: tuple[str, ...] = ()  # those of them that may guard an update
     hook: str = ""  # the label of a command that runs only where hooks are allowed
+    version_set: str = ""  # the set that it forms with the services whose tags come from the same variable
 
 
 def name_patterns(text: str) -> list[re.Pattern[str]]:

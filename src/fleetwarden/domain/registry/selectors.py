@@ -330,6 +330,8 @@ def _guarded(service: Service, requests: LabelRequests) -> Service:
         return service
     held = "".join(f"its label {name} is not honoured ({requests.unhonoured[name]})" for name in requests.guards[:1])
     follow = msgspec.structs.replace(follow, notify_only=follow.notify_only or requests.notify_only, held=held)
+    if not follow.set and follow.track is not Track.DIGEST:  # that track changes no tag
+        follow = msgspec.structs.replace(follow, set=requests.version_set)
     return msgspec.structs.replace(service, follow=follow)
 
 

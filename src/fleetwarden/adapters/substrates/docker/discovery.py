@@ -9,9 +9,12 @@ from functools import lru_cache
 from pathlib import Path
 from time import monotonic
 
+from msgspec.structs import replace
+
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.docker.compose.version_sets import version_sets
 from fleetwarden.adapters.substrates.docker.label_requests import (
     WATCHTOWER,
     heals,
@@ -84,6 +87,8 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
             f"Without a health check, a hang goes unnoticed or is blamed on a dependant; "
             f"unless it is a job, add one to: {', '.join(unchecked)}."
         )
+    servers = names.keys() - jobs_among(listed)
+    sets = version_sets(each for each in listed if each.spec in servers)
     pinned = {"DOCKER_CONTEXT": context} if (context := engine.connection.context) else {}
     return Discovery(
         services=tuple(entries.values()),
@@ -94,7 +99,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         variables=pinned,
         labels={name: settings[spec] for spec, name in names.items() if settings.get(spec)},
         images={names[spec]: image for spec, image in _images(listed, services) if spec in names},
-        requests={name: requests[spec] for spec, name in names.items()},
+        requests={name: replace(requests[spec], version_set=sets.get(spec, "")) for spec, name in names.items()},
         dormant={names[spec] for spec in dormant},
     )
 

@@ -12,6 +12,7 @@ from fleetwarden.adapters.substrates.docker.compose.tag_writer import (
     write_tag,
 )
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.side_effects import outdated_file, outdated_pin
 from fleetwarden.adapters.substrates.docker.spec import writes_tag
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -102,4 +103,18 @@ def _change(operation: Operation, container: Container, version: str, old: Conta
     selectors = {each.workload for each in application.members} if application else set()
     members = (each.spec.service for each in endpoint.listed if each.spec.selector in selectors)
     versions = dict.fromkeys(of_own_image, version) | _job_images(operation)
-    return Change(container=container, version=version, replaceable=earlier, members={*members, *jobs}, jobs=versions)
+    return Change(
+        container=container,
+        version=version,
+        replaceable=earlier,
+        members={*members, *jobs},
+        jobs=versions,
+        running=_running_versions(endpoint, container),
+    )
+
+
+def _running_versions(endpoint: Endpoint, container: Container) -> dict[str, set[str]]:
+    """Return them by Compose service, for the services of the container's project that run."""
+    project = endpoint.project_of(container)
+    found = {name: {each.version for each in containers if each.alive} for name, containers in project.items()}
+    return {name: versions for name, versions in found.items() if versions}

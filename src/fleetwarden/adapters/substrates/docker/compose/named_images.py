@@ -56,10 +56,10 @@ class NamedImages:
         """Return the image that the files name, "" if they cannot be resolved, or None while they are being read."""
         container = _with_new_override(container)
         files = files_of(container)
-        if not files or not all(map(_stamp, files)):
+        if not files or not all(map(stamp_of, files)):
             return ""
         paths = (*files, *env_files_of(container))
-        key, stamp = (container.labels.get(f"{COMPOSE}project", ""), *paths), tuple(map(_stamp, paths))
+        key, stamp = (container.labels.get(f"{COMPOSE}project", ""), *paths), tuple(map(stamp_of, paths))
         reading = self._readings.get(key)
         if reading is None or reading.stamp != stamp:
             reading = self._begin(key, container, _Reading(stamp, None))
@@ -122,7 +122,7 @@ def _with_new_override(container: Container) -> Container:
     return container
 
 
-def _stamp(file: str) -> tuple[int, ...]:
+def stamp_of(file: str) -> tuple[int, ...]:
     """Return values that change with the file, or none if there is no such file."""
     with suppress(OSError, ValueError):
         if Path(file).is_absolute():

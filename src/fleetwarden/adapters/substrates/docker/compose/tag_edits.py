@@ -16,6 +16,7 @@ _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)", re.ASCII)
 # In an `image:` value, a piece of a reference is literal text or a variable's default.
 _PIECE = re.compile(r"\$\{\w+:?[-+]?|\$\w+|(?P<piece>[\w./:-]+)", re.ASCII)
 _WITH_DEFAULT = re.compile(r"\$\{(?P<name>[A-Za-z_]\w*):?-(?P<default>[\w./:-]+)\}", re.ASCII)
+_VARIABLE_TAG = re.compile(r"(?P<repository>(\$\{[^}]*\}|[^{}])+?):[\w.-]*\$\{?(?P<name>[A-Za-z_]\w*)[^/]*", re.ASCII)
 _ASSIGNMENT = r"""(?m)^\ufeff?[ \t]*(?:export[ \t]+)?{name}[ \t]*[=:][ \t]*["']?(?P<piece>[\w./:-]+)"""
 
 
@@ -89,14 +90,27 @@ def missing_assignment(
 
     Return "" if no default supplies the tag. Raises ValueError for unreadable text.
     """
-    texts = (_Text(file, content).text for file, content in reversed(list(files.items())))
-    values = (text[slice(*span)] for text in texts if (span := _image_span(text, service)))
     assigned = "\n".join(_Text(file, content).text for file, content in env_files.items())
-    for found in _WITH_DEFAULT.finditer(next(values, "")):
+    for found in _WITH_DEFAULT.finditer(_image_value(files, service)):
         value = _changed_piece(found["default"], old, new)
         if value and not re.search(_ASSIGNMENT.format(name=found["name"]), assigned, re.ASCII):
             return f"{found['name']}={value}"
     return ""
+
+
+def tag_variable(files: Mapping[str, bytes], service: str) -> tuple[str, str]:
+    """Return the text before the tag of a service's image, and the variable that supplies that tag, or two "".
+
+    Raises ValueError for unreadable text.
+    """
+    found = _VARIABLE_TAG.fullmatch(_image_value(files, service).strip("'\""))
+    return (found["repository"], found["name"]) if found else ("", "")
+
+
+def _image_value(files: Mapping[str, bytes], service: str) -> str:
+    """Return the service's `image:` value as the last file that sets it has written it, or ""."""
+    texts = (_Text(file, content).text for file, content in reversed(list(files.items())))
+    return next((text[slice(*span)] for text in texts if (span := _image_span(text, service))), "")
 
 
 def _variable_edits(env_files: Mapping[str, bytes], name: str, old: str, new: str) -> Iterator[Edit]:

@@ -55,6 +55,7 @@ class Change(Record):
 
     Only the tag of one of the `replaceable` versions is overwritten, since any other is a person's choice.
     `members` are the Compose services that move with it, so that they may share the line. `jobs` get their tags too.
+    A service that runs the new tag already may share the line too, as after its own rollback.
     """
 
     container: Container
@@ -62,6 +63,7 @@ class Change(Record):
     replaceable: Collection[str]
     members: Collection[str] = ()
     jobs: Mapping[str, str] = {}  # by Compose service: its version
+    running: Mapping[str, Collection[str]] = {}  # by Compose service of the project: the versions that it runs
 
     @property
     def service(self) -> str:
@@ -198,14 +200,24 @@ def _checked_edit(compose: ComposeFiles, change: Change, service: str, until: fl
         with _copy_beside(edit.file, edit.after) as draft:
             result = compose.project(_reading(container, edit.file, draft), until)
             if result is not None and image_named(result, service) == new:
-                moving = {*change.members, *change.versions}
-                if _without_tags(result, moving) != _without_tags(project, moving):
-                    raise NotWritten("something else in the project uses the same value")
+                _check_others(change, project, result)
                 yield _Checked(edit=edit, draft=draft, before=project, after=result)
                 return
         if result is None:
             problem = "docker compose config could not check the edit"
     raise NotWritten(problem)
+
+
+def _check_others(change: Change, before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
+    """Raise NotWritten if an edit changes more of the project than the services that move."""
+    retagged = {name for name in after["services"] if image_named(after, name) != image_named(before, name)}
+    running = {name: change.running[name] for name in retagged & change.running.keys()}
+    moved = {name for name, own in running.items() if all(same_tag(each, image_named(after, name)) for each in own)}
+    moving = {*change.members, *change.versions, *moved}
+    if behind := sorted(retagged - moving):
+        raise NotWritten(f"{behind[0]} uses the same value, and is not on this version (see follow.set)")
+    if _without_tags(after, moving) != _without_tags(before, moving):
+        raise NotWritten("something else in the project uses the same value")
 
 
 def _without_tags(project: Mapping[str, Any], moving: Collection[str]) -> dict[str, Any]:
