@@ -231,7 +231,12 @@ class Plane:
                 self.store.close()
             raise
         self.configuration = SelectedConfiguration(
-            self.configuration, self._time, settings.client_variables, self.store, settings.fleet_host
+            self.configuration,
+            self._time,
+            settings.client_variables,
+            self.store,
+            settings.fleet_host,
+            settings.deploy_watch_window,
         )
 
     def _join_cluster(self) -> None:

@@ -23,7 +23,7 @@ from fleetwarden.domain.secret_values import has_named_secret
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
-from fleetwarden.domain.specs.watch import WatchBlock
+from fleetwarden.domain.specs.watch import WINDOW_S, WatchBlock
 
 
 class DesiredState(StrEnum):
@@ -376,6 +376,7 @@ class Selector(Record):
     file: str
     line: int
     settings: Mapping[str, JsonValue] = {}
+    default_window_s: float = WINDOW_S  # of a watch, which a label may only lengthen
 
 
 class InvalidEntry(Record):
@@ -515,6 +516,7 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     lacks_data: bool = False  # down, and its next start would be without its data folder
     version_label: str = ""  # of its image
     ports: Mapping[int, int] | None = None  # as in `Listening`, if the port probe has an answer from this run
+    unanswered: str = ""  # how a port that had answered keeps failing, although the replica counts as ready
     # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
     quiet_until: Micros = 0  # it is stopped for a snapshot, which is no outage before then
     allowance_s: float = 0.0

@@ -16,6 +16,7 @@ from fleetwarden.domain.registry.labels import LabelRequests
 from fleetwarden.domain.registry.substrates import SubstrateParser
 from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
+from fleetwarden.domain.specs.watch import WINDOW_S
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.drain import DrainProvider
 from fleetwarden.ports.evidence import EvidenceSource
@@ -60,6 +61,7 @@ class SubstrateContext:
     acting: bool  # FLEET_ACTUATOR names this substrate
     on_change: Callable[[str], None]  # call from any thread with a service's name when a replica may have failed
     drain_provider: DrainProvider | None = None  # from `set_drain_provider`
+    watch_window_s: float = WINDOW_S  # the default of `watch.window_s`
 
 
 class Substrate(Protocol):
@@ -168,7 +170,7 @@ class ChangeWatcher(Protocol):
 
 @runtime_checkable
 class PortProber(Protocol):
-    """Optional part of a `Substrate` that can see how replicas without a health check answer on their ports."""
+    """Optional part of a `Substrate` that can see how replicas answer on their ports."""
 
     def probe_ports(self, service: Service, /) -> bool:
         """Begin a probe unless one is recent. Return whether observations still lack its answer. This never waits."""

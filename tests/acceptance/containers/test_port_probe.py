@@ -32,8 +32,9 @@ def deploy(world, rig, tmp_path):
     def states():
         return tmp_path.rglob("docker/*.json")
 
-    def run(image, *, by_compose=False, **watch):
+    def run(image, *, by_compose=False, checked=False, **watch):
         web = {"image": IMAGE, "stop_grace_period": "1s"} | ({"ports": ["8080"]} if by_compose else {})
+        web |= {"healthcheck": {"test": ["CMD", "true"], "interval": "1s"}} if checked else {}
         (tmp_path / "compose.yml").write_text(json.dumps({"services": {"web": web}}))
         rig.docker("compose", "-p", "shop", "-f", str(tmp_path / "compose.yml"), "up", "-d")
         rig.docker("exec", "shop-web-1", "sh", "-c", "until wget -qO- http://127.0.0.1:8080/; do sleep 0.1; done")
@@ -84,6 +85,23 @@ def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, f
     rollbacks = ["succeeded"] * (found_by == "watch")
     wait_for(lambda: finished(world, "rollback_service") == rollbacks, lambda: world.run("status").out)
     assert (rig.version("shop-web-1"), finished(world, "restart_service")) == ("1", [])
+
+
+@pytest.mark.deep
+def test_a_release_that_passes_its_health_check_is_compared_too(rig, deploy):
+    watch = deploy(image_of(rig, FAULTS["answers 500"][0]), checked=True)
+    assert (watch["status"], "HTTP 500 on port 8080" in watch["reason"]) == ("failed", True), watch["reason"]
+
+
+@pytest.mark.deep
+def test_the_default_window_is_also_the_time_to_open_a_port(world, rig):
+    rig.docker("run", "--detach", "--name=web", "--stop-timeout=1", IMAGE)
+    world.write("fleet.yml", json.dumps({"version": 1, "services": [{"name": "web", "docker": {"container": "web"}}]}))
+    world.env |= rig.client
+    world.up(DEPLOY_WATCH_WINDOW="12", DEPLOY_WATCH_POLL="1")
+    world.wait_until_up("web")
+    assert world.run("deploy", "web", image_of(rig, IDLES), "--reason", "test").code == 0
+    wait_for(lambda: "after 12 s" in str(world.ask("/executions")), lambda: world.run("status").out)
 
 
 @pytest.mark.deep

@@ -61,6 +61,7 @@ class Substrates:
                 acting=name in settings.fleet_actuator,
                 on_change=on_change,
                 drain_provider=injected().drain_provider,
+                watch_window_s=settings.deploy_watch_window,
             )
             try:
                 self._open[name] = provider.open(context)

@@ -18,6 +18,7 @@ from fleetwarden.domain.fleet import ObservedService, Selector, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, digest
 from fleetwarden.domain.registry.catalog import Catalog, Listing, key_of, selected_by, updated
 from fleetwarden.domain.registry.selectors import LABELS, REQUESTS, with_selected
+from fleetwarden.domain.specs.watch import WINDOW_S
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
@@ -52,7 +53,9 @@ class SelectedConfiguration:
         client_variables: Mapping[str, str],
         store: Store | None = None,
         host: str = "",
+        watch_window_s: float = WINDOW_S,
     ) -> None:
+        self._watch_window_s = watch_window_s
         self._host = host if store is not None and store.health().dialect == "postgresql" else ""
         self._stored = None if store is None else StoredCatalog(store, self._host)
         self._source = source
@@ -199,10 +202,13 @@ class SelectedConfiguration:
         return seen.ephemeral and recent and not (seen.uid and listed_uid and seen.uid != listed_uid)
 
     def _merge(self, declared: Configuration) -> Configuration:
-        selectors = declared.fleet.selectors
+        selectors = tuple(
+            msgspec.structs.replace(each, default_window_s=self._watch_window_s) for each in declared.fleet.selectors
+        )
         catalog, origins, errors = self._results
         results = [selected_by(each, selectors, catalog, origins.get(key_of(each))) for each in selectors]
-        fleet = with_selected(declared.fleet, results, providers(), self._selected, yaml_tree.parse)
+        fleet = msgspec.structs.replace(declared.fleet, selectors=selectors)
+        fleet = with_selected(fleet, results, providers(), self._selected, yaml_tree.parse)
         self._selected = fleet.services.keys() - declared.fleet.services.keys()
         failures = [
             Problem(selector.file, selector.line, f"discover: {error}" if selector.line else error)

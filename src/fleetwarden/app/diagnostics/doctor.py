@@ -94,7 +94,8 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str], failed: Co
 
 
 def _selected(settings: Settings) -> SelectedConfiguration:
-    return SelectedConfiguration(configuration_of(settings, system_clock()), system_clock(), settings.client_variables)
+    files, window_s = configuration_of(settings, system_clock()), settings.deploy_watch_window
+    return SelectedConfiguration(files, system_clock(), settings.client_variables, watch_window_s=window_s)
 
 
 def diagnose_substrates(

@@ -35,6 +35,7 @@ from fleetwarden.domain.incidents.faults import assess, assess_invalid, assess_u
 from fleetwarden.domain.incidents.model import Fault
 from fleetwarden.domain.incidents.situation import Delays, is_unobserved
 from fleetwarden.domain.sharding import covered_by
+from fleetwarden.domain.watches.serving import as_users_see_it, has_stopped_answering
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.stores import Store, Tx
@@ -81,12 +82,15 @@ class FaultRecorder:
     def run(self) -> int:
         """Make one pass, and return the number of faults that changed. Raises StoreUnavailable or Fenced."""
         files, seen = self._configuration.current(), self._seen()
+        unanswered = {name: as_users_see_it(each) for name, each in seen.items() if has_stopped_answering(each)}
+        seen = {**seen, **unanswered} if unanswered else seen
         known, escalated = self._store.read(lambda tx: (tx.faults.all(), tx.blocked.all()))
         self._outputs.forget_ended(known)
         statuses = None if self._statuses is None else _without_outdated_blocks(self._statuses(), seen)
         maybe_overdue = self._follow_shortages(files, seen, statuses or {})
         self._report_concerns(files, seen, known)
-        names = {*known, *escalated, *maybe_overdue, *_suspects(statuses or {}, seen, files.fleet.services)}
+        names = {*known, *escalated, *maybe_overdue, *unanswered}
+        names.update(_suspects(statuses or {}, seen, files.fleet.services))
         self.has_suspects = bool(names or self._shortages)
         fence = self._lease() if names and not files.fleet.error else None
         if fence is None:  # there is nothing to assess, the registry is unusable, or another plane reconciles

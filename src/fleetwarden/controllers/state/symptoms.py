@@ -9,7 +9,7 @@ from fleetwarden.domain.events.model import AlertState, StoredEvent
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.releases.history import History, Release
-from fleetwarden.domain.watches.serving import is_unanswered
+from fleetwarden.domain.watches.serving import has_stopped_answering, is_unanswered
 from fleetwarden.ports.stores import Tx
 
 ALERTS_READ = 50  # for each service
@@ -18,7 +18,8 @@ FOUND_WITHIN: Micros = 60 * SECOND  # the plane may see another tool's release o
 
 def symptoms_of(tx: Tx, names: Sequence[str], seen: Callable[[str], ObservedService | None]) -> Mapping[str, Symptoms]:
     """Return the symptoms of those of these services that have any. `seen` returns a service's last observation."""
-    alerts, unanswered = open_alerts(tx, names), set[str]()
+    alerts = open_alerts(tx, names)
+    unanswered = {name for name in names if (observed := seen(name)) is not None and has_stopped_answering(observed)}
     for name, history in tx.releases.open(names).items():
         if (observed := seen(name)) is not None and is_unanswered(history.current, observed):
             unanswered.add(name)

@@ -378,8 +378,7 @@ class _Batch:
     def _objection(self, watch: DeployWatch) -> WatchVerdict | None:
         """Return the verdict that replaces the watch's success because of the port probe or an alert, or None."""
         history, observed = self._tx.releases.of(watch.service), self._seen.get(watch.service)
-        is_probed = watch.findings.no_health_check
-        if is_probed and observed is not None and (closed := port_verdict(watch, history, observed, self._now)):
+        if observed is not None and (closed := port_verdict(watch, history, observed, self._now)):
             return closed
         release = history.of_watch(watch.seq) if watch.changes_version else history.current
         return alert_verdict(alerts_against(self._tx, history, release))

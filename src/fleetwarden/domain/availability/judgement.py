@@ -34,7 +34,7 @@ class Availability(StrEnum):
     SERVING = auto()
     DEGRADED = auto()  # it serves, and a replica has failed
     INCOMPLETE = auto()  # it serves, and a replica is starting, missing or unaccounted for
-    NOT_ANSWERING = auto()  # a replica is ready, and its release has failed the port probe
+    NOT_ANSWERING = auto()  # a replica is ready, and fails the port probe
     ALERTING = auto()  # a replica is ready, and an alert fires
     UNOBSERVED = auto()
     NOT_STARTED = auto()

@@ -38,7 +38,7 @@ class Symptoms(Record):
     """The signs that a service does not serve, apart from the state of its replicas."""
 
     alerts: tuple[OpenAlert, ...] = ()  # one for each alerting rule, the newest first
-    unanswered: bool = False  # its release has failed the port probe, and has not answered since
+    unanswered: bool = False  # its release has failed the port probe, or a port has stopped answering
 
     @property
     def firing(self) -> list[OpenAlert]:

@@ -206,6 +206,17 @@ def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
     return _person("", remedies.explained(fault.service, "Reconnect its network"))
 
 
+def _stopped_answering(fault: Fault, situation: Situation) -> Advice | None:
+    """Advise restarting a replica that runs and no longer answers, since only a health check makes the plane do so."""
+    if not (situation.unanswered and situation.is_idle) or situation.unresolved_release is not None:
+        return None
+    replica = situation.unanswered[0] if situation.seen.ready else ""
+    restart = remedies.restart(fault.service, replica, "Restart it")
+    return _person(
+        "It has no health check, so it is not restarted automatically", restart, remedies.inspect(fault.service)
+    )
+
+
 def _lost_node(fault: Fault, situation: Situation) -> Advice | None:
     """Advise checking a node that is not ready. The advice on a failed release takes precedence."""
     if not is_failing_with_node(situation.seen) or situation.unresolved_release is not None:
@@ -448,6 +459,7 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _rollback_by_platform,
     _lost_network,
     _lost_node,
+    _stopped_answering,
     _shared_approval,
     _risky_rollback,
     _ending_rollout,

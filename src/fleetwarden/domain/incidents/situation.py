@@ -154,8 +154,15 @@ class Situation(Record):
         return self.running is None and not self.useful_approvals
 
     @property
+    def unanswered(self) -> list[str]:
+        """The replicas that have stopped answering on a port, which causes no repair."""
+        return [each.id for each in self.seen.instances if each.unanswered]
+
+    @property
     def waits_for_person(self) -> bool:
-        """Whether a person has to approve the repair, override a rate limit, or settle an unknown outcome."""
+        """Whether a person has to make or approve the repair, override a rate limit, or settle an unknown outcome."""
+        if self.unanswered and self.running is None:
+            return True
         if any(not each.request.is_manual for each in self.useful_approvals):
             return True
         return self.obstacle is not None and self.obstacle.cause in _FOR_A_PERSON

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.watch import WatchBlock
 
-WINDOW_S = 300.0  # the default of a watch
 _REACH = list(Track)  # each track accepts larger changes than the one before it
 
 
@@ -29,8 +28,8 @@ def cautious_follow(selector: FollowBlock, label: FollowBlock, stated: Collectio
     return replace(merged, include=(), exclude=(), at_most="") if track is Track.DIGEST else merged
 
 
-def cautious_watch(selector: WatchBlock, label: WatchBlock) -> WatchBlock:
-    longer = (label.window_s or 0) > (selector.window_s or WINDOW_S)
+def cautious_watch(selector: WatchBlock, label: WatchBlock, default_window_s: float) -> WatchBlock:
+    longer = (label.window_s or 0) > (selector.window_s or default_window_s)
     checked = {each.signal for each in selector.checks}
     checks = (*selector.checks, *(each for each in label.checks if each.signal not in checked))
     return replace(selector, window_s=label.window_s if longer else selector.window_s, checks=checks)

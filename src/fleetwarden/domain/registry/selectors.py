@@ -315,7 +315,8 @@ def _combined(
     """Add a label's `follow` or `watch` to the selector's."""
     stated = list(value) if isinstance(value, dict) else ["track"]
     if name == "watch" and service.watch and labelled.watch:
-        service = msgspec.structs.replace(service, watch=(watch := cautious_watch(service.watch, labelled.watch)))
+        watch = cautious_watch(service.watch, labelled.watch, selector.default_window_s)
+        service = msgspec.structs.replace(service, watch=watch)
         stated = overruled(watch, labelled.watch, stated)
     elif name == "follow" and service.follow and labelled.follow:
         follow = cautious_follow(service.follow, labelled.follow, stated, free=OPT_IN in dict(selector.query[1]))

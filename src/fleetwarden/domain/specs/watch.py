@@ -11,6 +11,7 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.values import described, number, quoted, text, whole
 from fleetwarden.domain.records import Record
 
+WINDOW_S = 300.0  # the default of DEPLOY_WATCH_WINDOW
 WINDOW_MAX_S = 86_400.0
 POLL_MAX_S = 3_600.0
 GRACE_MAX_S = 3_600.0

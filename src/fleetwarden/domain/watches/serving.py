@@ -1,11 +1,13 @@
-"""Judge a release without a health check by its predecessor: it has to listen and answer as that one did. Pure.
+"""Judge a release by its predecessor: it has to listen and answer as that one did. Pure.
 
-This decides only the verdict of a watch. A replica that does not answer stays up, so nothing repairs it.
+This decides only verdicts and incidents. A replica that does not answer stays up, so nothing repairs it.
 """
 
 from collections.abc import Mapping
 
-from fleetwarden.domain.fleet import Listening, ObservedInstance, ObservedService
+from msgspec.structs import replace
+
+from fleetwarden.domain.fleet import InstanceStatus, Listening, ObservedInstance, ObservedService, ServiceStatus
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.sentences import listed
@@ -90,6 +92,27 @@ def is_unanswered(release: Release | None, observed: ObservedService) -> bool:
     if release is None or release.cause is not FailureCause.PORT or release.accepted:
         return False
     return release.runs and release.phase is Phase.FAILED and not _answers_again(observed)
+
+
+def has_stopped_answering(observed: ObservedService) -> bool:
+    """Whether a ready replica had answered on a port, and keeps failing there now."""
+    return any(each.unanswered and each.status is InstanceStatus.UP for each in observed.instances)
+
+
+def as_users_see_it(observed: ObservedService) -> ObservedService:
+    """Return the observation for incidents, in which a replica that has stopped answering is down."""
+    if not has_stopped_answering(observed):
+        return observed
+    instances = tuple(
+        replace(each, status=InstanceStatus.DOWN, detail=each.unanswered)
+        if each.unanswered and each.status is InstanceStatus.UP
+        else each
+        for each in observed.instances
+    )
+    ready = min(observed.ready, sum(each.status is InstanceStatus.UP for each in instances))
+    return replace(
+        observed, instances=instances, ready=ready, status=ServiceStatus.DEGRADED if ready else ServiceStatus.DOWN
+    )
 
 
 def _answers_again(observed: ObservedService) -> bool:

@@ -53,6 +53,7 @@ from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Pr
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.domain.specs.follow import FollowBlock
+from fleetwarden.domain.specs.watch import WINDOW_S
 from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
 
@@ -80,7 +81,9 @@ class DockerFleetObserver:
         clock: Clock | None = None,
         on_change: Callable[[str], None] = lambda _: None,
         keep_images: bool = False,
+        watch_window_s: float = WINDOW_S,
     ) -> None:
+        self._watch_window_s = watch_window_s
         self._keep_images = keep_images
         self._environment = environment
         self._state_dir = state_dir
@@ -109,6 +112,7 @@ class DockerFleetObserver:
                 engine = Engine(self._environment, *key)
                 engine.acting = self._keep_images
                 self._endpoints[key] = Endpoint(engine, self._clock, file, self._on_change, self._environment)
+                self._endpoints[key].ports.window_s = self._watch_window_s
                 self._restore_points[self._endpoints[key]] = RestorePoints(self._endpoints[key])
                 self._folders[self._endpoints[key]] = FolderWatch(self._endpoints[key])
             return self._endpoints[key]

@@ -40,6 +40,7 @@ class DockerSubstrate:
             clock=context.clock,
             on_change=context.on_change,
             keep_images=context.acting,
+            watch_window_s=context.watch_window_s,
         )
         self.actuator = DockerActuator(self.observer, store_url=context.store_url)
         self.stepper = DockerStepper(self.observer, store_url=context.store_url)

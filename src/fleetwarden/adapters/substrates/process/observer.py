@@ -17,6 +17,7 @@ from fleetwarden.adapters.substrates.health.history import judge
 from fleetwarden.adapters.substrates.health.monitor import Probe, ProbeMonitor
 from fleetwarden.adapters.substrates.process import revisions
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
+from fleetwarden.adapters.substrates.process.port_probes import PortProbes
 from fleetwarden.adapters.substrates.process.proc import ProcessId, age_s
 from fleetwarden.adapters.substrates.process.readiness import Prober
 from fleetwarden.adapters.substrates.process.slots import SlotRecord, SlotState, Unreadable
@@ -57,7 +58,9 @@ class ProcessObserver:
         probes_max: int = 32,
         budget_s: float = 8.0,
         upstreams: Upstreams | None = None,
+        ports: PortProbes | None = None,
     ) -> None:
+        self._ports = ports
         self._upstreams = upstreams
         assert 0 < budget_s <= 9
         self._supervisor = supervisor
@@ -82,6 +85,9 @@ class ProcessObserver:
         taken = [(service, spec, inventories[service.name]) for service, spec in local]
         self._monitor.probe([self._probes(*each) for each in taken], at)
         seen = {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
+        for service, spec, inventory in taken:
+            if spec.port is not None and self._ports is not None:
+                seen[service.name] = self._ports.applied(service, inventory, seen[service.name])
         return seen | {each.name: self._with_upstream(each, seen[each.name]) for each, spec in local if spec.upstream}
 
     def _with_upstream(self, service: Service, observed: ObservedService) -> ObservedService:

@@ -95,8 +95,8 @@ def remember(
 
     def change(before: Revisions) -> Revisions:
         known = stored_in(msgspec.structs.replace(inventory, revisions=before))
-        folders = known[revision].folders if revision in known else {}
-        entry = StoredRevision(revision=revision, launched=launch, health=health, folders=folders)
+        entry = known.get(revision) or StoredRevision(revision=revision, launched=launch)
+        entry = msgspec.structs.replace(entry, launched=launch, health=health)
         stored = ({revision: entry} if first else {}) | known | {revision: entry}
         kept = (each for place, each in enumerate(stored.values()) if place < KEPT or each.revision in running)
         left_out = before.withheld if withheld is None else withheld
@@ -120,6 +120,18 @@ def remember_folders(files: SlotFiles, inventory: Inventory, ready: Collection[s
 
     if linked and change(inventory.revisions) != inventory.revisions:
         files.update_revisions(inventory.service, change)
+
+
+def remember_ports(files: SlotFiles, service: str, revision: Revision, ports: Mapping[int, int]) -> None:
+    """Store how a revision has answered the port probe. Raises Retryable."""
+
+    def change(before: Revisions) -> Revisions:
+        stored = (
+            msgspec.structs.replace(each, ports=ports) if each.revision == revision else each for each in before.stored
+        )
+        return msgspec.structs.replace(before, stored=tuple(stored))
+
+    files.update_revisions(service, change)
 
 
 def folders_for(call: ActuationCall, inventory: Inventory, launched: Service) -> Mapping[str, str]:

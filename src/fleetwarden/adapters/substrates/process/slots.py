@@ -118,6 +118,7 @@ class StoredRevision(msgspec.Struct, frozen=True, kw_only=True):
     launched: LaunchSpec
     health: HealthCheck | None = None
     folders: Mapping[str, str] = {}
+    ports: Mapping[int, int] = {}  # its best answer to the port probe, as in `Listening`
 
 
 class Revisions(msgspec.Struct, frozen=True, kw_only=True):

@@ -15,6 +15,7 @@ from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
+from fleetwarden.adapters.substrates.process.port_probes import PortProbes
 from fleetwarden.adapters.substrates.process.revisions import settings_of
 from fleetwarden.adapters.substrates.process.secret_digests import SecretDigests
 from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
@@ -69,7 +70,14 @@ class ProcessSubstrate:
             self.logs.watch()
         public = child_environment(inherited, ProcessSpec(command=()), {}, None)
         self._upstreams = Upstreams(self.supervisor, public, on_exit or (lambda _: None), acting=acting)
-        self.observer = ProcessObserver(self.supervisor, inherited, probes_max=probes_max, upstreams=self._upstreams)
+        self._ports = PortProbes(self.supervisor.slots, on_exit or (lambda _: None))
+        self.observer = ProcessObserver(
+            self.supervisor,
+            inherited,
+            probes_max=probes_max,
+            upstreams=self._upstreams,
+            ports=self._ports if acting else None,
+        )
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
         self._console_usage = ProcessUsage(self.supervisor, self.observer.starting)
         secrets = ProcessSecrets(public, SecretDigests(data / "secret-digests"))
@@ -95,6 +103,9 @@ class ProcessSubstrate:
         alive = {name: sum(slot.leader is not None for slot in inventory.slots) for name, inventory in taken.items()}
         return {name: count for name, count in alive.items() if count}
 
+    def probe_ports(self, service: Service) -> bool:
+        return self._ports.ask(service)
+
     def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
         stored = settings_of(self.supervisor.inventory(service.name))
         return {each: stored[each] for each in revisions if each in stored}
@@ -108,6 +119,7 @@ class ProcessSubstrate:
     def close(self) -> None:
         """Stop watching, probing and rotating. Instances keep running."""
         self._upstreams.close()
+        self._ports.close()
         self.observer.close()
         self.logs.close()
         self.supervisor.close()

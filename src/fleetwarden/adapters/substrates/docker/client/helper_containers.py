@@ -15,10 +15,12 @@ from importlib.resources import files
 from threading import Lock
 from types import MappingProxyType
 
+from fleetwarden.adapters.substrates import health
 from fleetwarden.adapters.substrates.docker import labels, programs
 from fleetwarden.adapters.substrates.docker.client import interpreter_image
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.health import port_requests
 from fleetwarden.domain.identifiers import digest
 
 IMAGES = "0.localhost/fleetwarden-helper"  # no registry has this name
@@ -26,7 +28,7 @@ IMPORT_S = 120.0
 _PROGRAMS = MappingProxyType(  # the modules of each, in the order of their imports
     {
         "copier": ("facts", "files", "folders", "copies", "copying", "restoring", "selection", "reading", "copier"),
-        "probe": ("facts", "probe"),
+        "probe": ("facts", "postgresql", "probe"),
     }
 )
 _BOOTSTRAP = f"""
@@ -45,6 +47,8 @@ def _sources(program: str) -> dict[str, str]:
     """Return the source of each module by its name, and first that of their package."""
     folder = files(programs)
     modules = {f"{programs.__name__}.{name}": folder.joinpath(f"{name}.py") for name in _PROGRAMS[program]}
+    if program == "probe":
+        modules = {port_requests.__name__: files(health).joinpath("port_requests.py"), **modules}
     package = f"import sys\n__getattr__ = lambda name: sys.modules.get('{programs.__name__}.' + name)"
     return {programs.__name__: package} | {name: file.read_text(encoding="utf-8") for name, file in modules.items()}
 

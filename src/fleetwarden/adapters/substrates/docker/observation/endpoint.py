@@ -56,7 +56,7 @@ class Endpoint:
         self.clock = clock
         self.state = EndpointState(state_file)
         self.checks = ExternalChecks(self.state, clock, environment)
-        self.ports = PortProbes(engine, self.state, clock, lambda: self.inventory)
+        self.ports = PortProbes(engine, self.state, clock, lambda: self.inventory, on_change)
         self.compose = ComposeFiles(environment)
         self.named_images = NamedImages(self.compose)
         self.revision_files = RevisionFiles(state_file, clock)
@@ -309,6 +309,7 @@ class Endpoint:
     def close(self) -> None:
         self.served.close()
         self.checks.close()
+        self.ports.polls.close()
         self.events.close()
         self.engine.close()
 

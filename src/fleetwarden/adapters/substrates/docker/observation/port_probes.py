@@ -1,12 +1,14 @@
-"""Probe the ports of containers without a health check, with a helper that joins their namespaces.
+"""Probe the ports of containers, with a helper that joins their namespaces.
 
 A probe runs before an update, until the new container listens, and at the end of its watch. An idle plane runs one only
-to learn a revision that publishes ports, and to see whether a release that did not answer has recovered.
+to learn a revision that publishes ports, and to see whether a release that did not answer has recovered. Between
+releases, the plane itself polls the containers without a health check, where it has a route.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
+from functools import partial
 from threading import Lock, Thread
 
 import structlog
@@ -14,23 +16,28 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.docker.observation.routes import routes_to
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState, PortWait
-from fleetwarden.domain.fleet import Listening, Mode, ObservedService, Service
+from fleetwarden.adapters.substrates.health.port_polls import Poll, PortPolls, Routes, is_probed
+from fleetwarden.domain.fleet import Listening, ObservedService, Service
 from fleetwarden.domain.identifiers import seconds
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.sentences import listed
-from fleetwarden.domain.watches.serving import regression
+from fleetwarden.domain.specs.watch import WINDOW_S
+from fleetwarden.domain.watches.serving import FIRST_EPHEMERAL, SERVER_ERROR, regression
 from fleetwarden.ports.system import Clock
 
 log = structlog.get_logger(__name__)
 FRESH_S = 15.0  # how long an answer is reused
 CONFIRM_S = 10.0  # how long a closed port or a server error has to last
 LISTEN_S, SLACK_S = 600.0, 120.0
-START_S, START_S_MIN = 300.0, 10.0  # the time to open a port, which is the length of the watch
+START_S_MIN = 10.0  # the time to open a port is otherwise the length of the watch
+SETTLED_S = 900.0  # a run of this age has to answer as its revision did
 LEAD_S = 45.0  # how long before the end of its watch a new revision is probed unasked
 RECHECKED_FOR_S = 86_400.0
 
@@ -43,30 +50,34 @@ class _Answer(Record):
     ports: Mapping[int, int] | None
 
 
-def is_probed(service: Service) -> bool:
-    return service.mode is Mode.LIVE and (service.watch is None or service.watch.port)
-
-
-def _window_s(service: Service) -> float:
-    return (service.watch and service.watch.window_s) or START_S
-
-
 class PortProbes:
     """The probes on one engine. Each runs on a thread of its own, and at most one for a container."""
 
-    def __init__(self, engine: Engine, state: EndpointState, clock: Clock, inventory: Callable[[], Inventory]) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        state: EndpointState,
+        clock: Clock,
+        inventory: Callable[[], Inventory],
+        on_change: Callable[[str], None],
+    ) -> None:
         self._engine, self._state, self._clock, self._inventory = engine, state, clock, inventory
+        self.window_s = WINDOW_S  # of a watch, unless its service sets one
+        self.polls = PortPolls(on_change)
         self._lock = Lock()
         self._running: dict[str, Future[None]] = {}  # by container id, like the next
         self._answers: dict[str, _Answer] = {}
         self._listeners: set[str] = set()  # the containers whose running probe waits for their first port
         self._ended_s: dict[str, float] = {}  # by the id of a helper: since when it is known not to run
 
+    def _window_s(self, service: Service) -> float:
+        return (service.watch and service.watch.window_s) or self.window_s
+
     # Before an update, and at the end of its watch
 
     def ask(self, service: Service, container: Container, *, confirm_s: float = CONFIRM_S) -> bool:
         """Probe a container unless that was just done, and return whether its answer is still to come."""
-        if not (self._engine.acting and is_probed(service)) or container.state != "running" or container.health:
+        if not (self._engine.acting and is_probed(service)) or container.state != "running":
             return False
         last = self._last(container)
         if last is not None and self._clock.monotonic() - last.at_s < FRESH_S:
@@ -101,9 +112,9 @@ class PortProbes:
     def expect(self, service: Service, old: Container, new: Container) -> None:
         """Have a container count as starting until it listens, if the old one did. Both may be the same."""
         answer = self._answers.get(old.id)
-        if answer is not None and answer.ports and is_probed(service):
+        if answer is not None and answer.ports and is_probed(service) and not old.health:
             before = Listening(revision=old.revision, ports=answer.ports, published=old.published)
-            limit_s = max(START_S_MIN, _window_s(service))
+            limit_s = max(START_S_MIN, self._window_s(service))
             self._state.update(new.id, port_wait=PortWait(before.awaited, limit_s))
 
     def applied_to(self, container: Container) -> Container:
@@ -163,8 +174,42 @@ class PortProbes:
             for container in (each.container for each in found[spec_of(service).selector]):
                 if container.health == "starting" and self._state.history(container.id).port_wait is not None:
                     self.has_listened(service, container)
-                elif not (container.health or self._running) and self._is_due(service, container):
+                elif container.health in ("", "healthy") and not self._running and self._is_due(service, container):
                     self.ask(service, container)
+        for service in services:
+            for replica in found[spec_of(service).selector]:
+                self._keep_polling(service, replica)
+
+    def _keep_polling(self, service: Service, replica: Replica) -> None:
+        container = replica.container
+        if container.health or container.state != "running" or not is_probed(service):
+            self.polls.end(replica.name)
+        elif container.address and self.polls.of(replica.name, container.identity) is None:
+            selector = spec_of(service).selector
+            is_settled = seconds(self._clock.now() - container.started_at) > SETTLED_S
+            statuses = self._statuses(selector, container) if is_settled else {}
+            expected = [port for port, status in statuses.items() if 0 < status < SERVER_ERROR]
+            locate = partial(self._routes, selector, container)
+            self.polls.begin(
+                replica.name, Poll(service=service.name, run=container.identity, locate=locate, expected=expected)
+            )
+
+    def _statuses(self, selector: str, container: Container) -> Mapping[int, int]:
+        """How the container's revision has answered a helper, without the ports of servers that come and go."""
+        known = (each.ports for each in self._state.listened(selector) if each.revision == container.revision)
+        return {port: status for port, status in next(known, {}).items() if port < FIRST_EPHEMERAL}
+
+    def _routes(self, selector: str, container: Container) -> Routes | None:
+        """The addresses on another machine's engine mean nothing here, and may be those of strangers."""
+        try:
+            is_neighbour = bool(own := own_container_id()) and bool(self._engine.find(f"/containers/{own}/json"))
+        except EngineError:
+            return None
+        if not (is_neighbour or self._engine.address.startswith("unix:")):
+            return None
+        statuses = self._statuses(selector, container)
+        http, silent = ([port for port in statuses if bool(statuses[port]) is spoke] for spoke in (True, False))
+        return routes_to(container, http, silent, is_neighbour=is_neighbour)
 
     def _remove_abandoned(self) -> None:
         """Whoever has started a helper reads its result and removes it within moments of its end."""
@@ -182,7 +227,7 @@ class PortProbes:
         own = next((each for each in known if each.revision == container.revision), None)
         age_s = seconds(self._clock.now() - container.started_at)
         if own is None and known:  # a watch on another host's plane cannot ask for the probe
-            window_s = _window_s(service)
+            window_s = self._window_s(service)
             return last is None and window_s > 2 * LEAD_S and age_s > window_s - LEAD_S
         if own is None:
             return last is None
@@ -193,10 +238,16 @@ class PortProbes:
 
     def applied(self, service: Service, observed: ObservedService, replicas: Sequence[Replica]) -> ObservedService:
         """Return the observation with the answers of the probes."""
-        if not (is_probed(service) and (listened := self._state.listened(spec_of(service).selector))):
+        if not is_probed(service):
+            return observed
+        polls = ((each.name, self.polls.of(each.name, each.container.identity)) for each in replicas)
+        problems = {name: poll.problem for name, poll in polls if poll is not None and poll.problem}
+        if not ((listened := self._state.listened(spec_of(service).selector)) or problems):
             return observed
         ports = {each.name: last.ports for each in replicas if (last := self._last(each.container)) is not None}
-        instances = tuple(replace(each, ports=ports.get(each.id)) for each in observed.instances)
+        instances = tuple(
+            replace(each, ports=ports.get(each.id), unanswered=problems.get(each.id, "")) for each in observed.instances
+        )
         return replace(observed, instances=instances, listened=tuple(listened))
 
     # Running a helper

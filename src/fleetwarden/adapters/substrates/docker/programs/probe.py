@@ -5,56 +5,35 @@ It runs in the container's network and process namespaces, so it needs no route 
 
 import os
 import re
-import socket
-import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker.programs.facts import Failure, Job, report
+from fleetwarden.adapters.substrates.docker.programs.postgresql import databases_in_use
+from fleetwarden.adapters.substrates.health.port_requests import (
+    CLOSED,
+    CONNECTED,
+    DATABASE,
+    HUNG_UP,
+    LISTEN,
+    NO_ANSWER,
+    may_speak_http,
+    reached_at,
+    sockets_in,
+    status_of,
+)
 
 PORTS_MAX = 16  # the lowest
-GREETING_S, ANSWER_S, ANSWER_BYTES_MAX = 0.2, 5.0, 2**22
-REDIRECTS_MAX, HEAD_BYTES_MAX = 3, 16_384
-HANG_S, NO_ANSWER = 15.0, 599  # that status is `serving.NO_ANSWER`
-_LISTEN, _CONNECTED, _ENGINE_DNS = "0A", "01", "127.0.0.11"
-_FIRST_USER_OID = 16_384  # PostgreSQL names the files of its own tables by lower numbers
+_ENGINE_DNS = "127.0.0.11"
 _OF_MYSQL = ("mysql", "sys", "performance_schema", "lost+found")
-_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})")
-_LOCATION = re.compile(rb"(?im)^location: *(?:http://([\w.-]+)(?::(\d+))?|(?![\w+.-]*:|//))([!-~]*)\s*$")
-_DATABASE = re.compile(
-    r"postgres|postmaster|mysqld|mariadbd|redis|valkey|keydb|mongo[ds]|memcached|clickhouse|sqlservr"
-)
 _SHELLS = re.compile(r"(a|ba|da|z)?sh$|.*\.sh$|.*entrypoi")  # a script has its own name, cut to 15 characters
-_OTHER_PROTOCOLS = frozenset(
-    (
-        *(21, 22, 23, 25, 53, 110, 139, 143, 389, 445, 465, 554, 587, 636, 853, 993, 995, 1080, 1883, 2222, 3389),
-        *(443, 8443, 9443, 8883, 22000),  # TLS
-        *(1433, 1521, 3306, 5432, 6379, 6432, 9042, 11211, 26257, 27017),  # databases
-        *(2181, 4222, 4369, 5671, 5672, 9092, 25672, 6881, 51413, 25565),
-    )
-)
 
 
 class Listener(NamedTuple):
     address: str  # at which to reach it
     program: str | None  # None if its owner is unknown
-
-
-def _sockets(state: str = _LISTEN) -> Iterator[tuple[str, int, str]]:
-    """Yield the address, own port and inode of this network namespace's sockets in one state.
-
-    The address of a listening socket is its own, and that of a connected one is its peer's.
-    """
-    for table, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
-        with suppress(FileNotFoundError), open(f"/proc/net/{table}") as rows:
-            for fields in (row.split() for row in rows):
-                if fields[3] == state:
-                    digits, port = fields[1 if state == _LISTEN else 2].split(":")[0], fields[1].split(":")[1]
-                    words = (int(digits[at : at + 8], 16) for at in range(0, len(digits), 8))
-                    packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
-                    yield socket.inet_ntop(family, packed).removeprefix("::ffff:"), int(port, 16), fields[9]
 
 
 def _owners() -> tuple[dict[str, str], list[str]]:
@@ -76,7 +55,7 @@ def _owners() -> tuple[dict[str, str], list[str]]:
 
 def _listeners(job: Job) -> dict[int, Listener]:
     """Return the container's own listeners by port. One on loopback serves only if the network is shared."""
-    sockets = [each for each in _sockets() if each[0] != _ENGINE_DNS]
+    sockets = [each for each in sockets_in(LISTEN) if each[0] != _ENGINE_DNS]
     if not job["shared_network"]:
         sockets = [each for each in sockets if not (each[0].startswith("127.") or each[0] == "::1")]
     owners, hidden = _owners() if sockets else ({}, [])
@@ -85,76 +64,16 @@ def _listeners(job: Job) -> dict[int, Listener]:
     found = {}
     for address, port, inode in sorted(sockets, key=lambda each: each[0], reverse=True):  # so that IPv4 wins
         if inode in owners or hidden:
-            reached_at = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)  # noqa: S104 - nothing is bound
-            found[port] = Listener(reached_at, owners.get(inode, next(filter(_DATABASE.match, hidden), None)))
+            found[port] = Listener(reached_at(address), owners.get(inode, next(filter(DATABASE.match, hidden), None)))
     return dict(sorted(found.items())[:PORTS_MAX])
 
 
 def _status(port: int, listener: Listener, *, spoke_http: bool) -> int:
-    """Return the status of `GET /` after its redirects to other paths, or 0 if the port does not answer in HTTP."""
-    status, path = _get(b"/", port, listener, spoke_http=spoke_http)
-    for _ in range(REDIRECTS_MAX):
-        if not path:
-            break
-        further, path = _get(path, port, listener, spoke_http=spoke_http)
-        status = further or status
-    return status
-
-
-def _get(path: bytes, port: int, listener: Listener, *, spoke_http: bool) -> tuple[int, bytes]:
-    """Return the status of a request or 0, and the path to which it redirects or b"". The whole answer is read.
-
-    A port that `spoke_http` in an earlier release gets longer, and its silence is a fault.
-    """
-    answer = b""
-    try:
-        with _connect(listener.address, port) as connection:
-            connection.settimeout(GREETING_S)
-            with suppress(TimeoutError):
-                connection.recv(1)
-                return 0, b""  # it speaks first
-            connection.settimeout(HANG_S if spoke_http else ANSWER_S)
-            connection.sendall(b"GET %s HTTP/1.0\r\nUser-Agent: fleetwarden\r\n\r\n" % path)
-            size, deadline = 0, time.monotonic() + ANSWER_S
-            while size < ANSWER_BYTES_MAX and time.monotonic() < deadline and (chunk := connection.recv(65_536)):
-                answer, size = (answer + chunk)[:HEAD_BYTES_MAX], size + len(chunk)
-    except OSError as error:
-        if spoke_http and not answer and isinstance(error, TimeoutError):
-            return NO_ANSWER, b""
-    status = int(found[1]) if (found := _STATUS_LINE.match(answer)) else 0
-    return status, _redirected_path(answer, port, listener) if 300 <= status < 400 else b""
-
-
-def _redirected_path(answer: bytes, port: int, listener: Listener) -> bytes:
-    """Return the path that a redirect names on this same port, or b"" if it leads elsewhere."""
-    found = _LOCATION.search(answer.partition(b"\r\n\r\n")[0])
-    if found is None:
-        return b""
-    host, its_port, path = found.groups()
-    if host is None:
-        return b"/" + path.removeprefix(b"./").removeprefix(b"/")
-    is_here = host in (b"localhost", listener.address.encode()) and int(its_port or 80) == port
-    return (path or b"/") if is_here else b""
-
-
-def _connect(address: str, port: int) -> socket.socket:
-    try:
-        return _connected(socket.AF_INET6 if ":" in address else socket.AF_INET, address, port)
-    except OSError:
-        if address != "::1":
-            raise
-        return _connected(socket.AF_INET, "127.0.0.1", port)  # a container may lack IPv6, and the socket takes both
-
-
-def _connected(family: int, address: str, port: int) -> socket.socket:
-    connection = socket.socket(family)
-    try:
-        connection.settimeout(ANSWER_S)
-        connection.connect((address.encode(), port))  # as text, the address would need the idna codec
-    except OSError:
-        connection.close()
-        raise
-    return connection
+    """Return the status of `GET /`, or 0 without HTTP. Silence is a fault of a port that `spoke_http` earlier."""
+    status = status_of(listener.address, port, spoke_http=spoke_http)
+    if status in (CLOSED, NO_ANSWER):
+        return NO_ANSWER if spoke_http else 0
+    return 0 if status == HUNG_UP else status
 
 
 def _awaited_listeners(job: Job, deadline: float) -> dict[int, Listener]:
@@ -183,7 +102,7 @@ def ask(job: Job) -> None:
     due = [
         port
         for port, listener in listeners.items()
-        if port not in _OTHER_PROTOCOLS and port not in job["silent"] and not _DATABASE.match(listener.program or "")
+        if may_speak_http(port, listener.program or "") and port not in job["silent"]
     ]
     while due:
         statuses |= {port: _status(port, listeners[port], spoke_http=port in job["http"]) for port in due}
@@ -195,7 +114,7 @@ def ask(job: Job) -> None:
 def users(job: Job) -> None:
     """Report a database server's ports, who uses those from outside, and how many databases have tables."""
     ports = _listeners(job)
-    peers = {address for address, port, _ in _sockets(_CONNECTED) if port in ports}
+    peers = {address for address, port, _ in sockets_in(CONNECTED) if port in ports}
     outside = sorted(each for each in peers if not (each.startswith("127.") or each == "::1"))
     folders = (f"/proc/{process}/cwd" for process in os.listdir("/proc") if process.isdecimal())
     report(ports=list(ports), peers=outside, contacts=_contacts(), databases=max(map(_count_databases, folders)))
@@ -212,8 +131,7 @@ def _count_databases(folder: str) -> int:
     """Count those in the working directory of PostgreSQL or MySQL. Any other folder has none."""
     with suppress(FileNotFoundError, ProcessLookupError):
         if os.path.exists(f"{folder}/PG_VERSION"):
-            files = (os.listdir(f"{folder}/base/{each}") for each in os.listdir(f"{folder}/base") if each.isdecimal())
-            return sum(any(name.isdecimal() and int(name) >= _FIRST_USER_OID for name in own) for own in files)
+            return databases_in_use(folder)
         if os.path.exists(f"{folder}/ibdata1"):
             schemas = (each for each in os.scandir(folder) if each.is_dir() and each.name[0] not in "#.")
             return sum(bool(set(os.listdir(each)) - {"db.opt"}) for each in schemas if each.name not in _OF_MYSQL)
