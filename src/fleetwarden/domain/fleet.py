@@ -90,6 +90,8 @@ class Capabilities(Record):
     stepped: bool = False  # the plane replaces its replicas one by one, so a `rollout` block can set order and pace
     runs_images: bool = False  # its versions are image references, so a service can follow a registry
     resolves_tags: bool = False  # a deploy of a tag asks the registry itself
+    guards_volumes: bool = False  # it copies no volume, so going back on one that a release could write needs approval
+    hides_data: bool = False  # a replica can write anywhere, so the plane neither sees nor copies its data
 
 
 INJECTED = Capabilities(external_scaling=True)  # of services without a substrate block
@@ -169,7 +171,9 @@ class ProcessSpec(Record):
 
     # Stored approvals hold a digest of every field. Leave a new field out at its default, so that they stay valid.
     substrate: ClassVar[str] = "process"
-    capabilities: ClassVar[Capabilities] = Capabilities(sole_writer=True, replicas_max=1_000, stepped=True)
+    capabilities: ClassVar[Capabilities] = Capabilities(
+        sole_writer=True, replicas_max=1_000, stepped=True, hides_data=True
+    )
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:  # noqa: ARG002
         fields = msgspec.structs.asdict(self)
@@ -546,6 +550,7 @@ class RestorePoint(Record, gc=False):
     revision: Revision
     obstacle: str = ""  # why it cannot be made, with the next step
     note: str = ""  # what it restores besides the version, or leaves as it is
+    is_futile: bool = False  # it would start what runs already, as `obstacle` explains
 
 
 def probe_output(replicas: Iterable[ObservedInstance]) -> str:

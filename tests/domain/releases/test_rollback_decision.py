@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import (
     InstanceStatus,
@@ -72,6 +73,15 @@ def facts(release=None, *replicas, others=(GOOD,), after_s=0, rollout=None, pres
     return Facts(service=service, seen=seen, history=history, release=release, **{"may_hold_data": True} | fields)
 
 
+def on_cluster(given):
+    """The same facts for a workload with a persistent volume on Kubernetes."""
+    service = replace(
+        given.service,
+        spec=KubernetesSpec(cluster="c", context="c", workload_kind="Deployment", namespace="shop", name="web"),
+    )
+    return replace(given, service=service, seen=replace(given.seen, has_volume=True))
+
+
 EXTERNAL = failed(origin=Origin.EXTERNAL)
 FAILED_BEFORE = replace(EXTERNAL, number=2, phase=Phase.ROLLED_BACK, runs=False)
 DORMANT = replace(GOOD, origin=Origin.FOUND, phase=Phase.UNVERIFIED, ready_at=None, dormant=True)
@@ -82,6 +92,7 @@ ASKS = {
     ApprovalCause.DEPENDANT_FAILED: facts(failed(FailureCause.DEPENDANT), UP, may_hold_data=False),
     ApprovalCause.PORT_CLOSED: facts(failed(FailureCause.PORT), UP),
     ApprovalCause.JOB_HAS_RUN: facts(failed(migrated=True), may_hold_data=False),
+    ApprovalCause.VOLUME_NOT_COPIED: on_cluster(facts()),
     ApprovalCause.HALTED_WHILE_SERVING: facts(failed(FailureCause.HALTED), UP),
     ApprovalCause.APPLIED_AGAIN: facts(EXTERNAL, others=(GOOD, FAILED_BEFORE), rollout={"roll_back_external": True}),
     ApprovalCause.NEVER_SEEN_RUNNING: facts(EXTERNAL, others=(DORMANT,), rollout={"roll_back_external": True}),
@@ -97,6 +108,8 @@ UNASKED = {
     "it keeps crashing": facts(),
     "it has not failed, and a caller wants it back": facts(failed(phase=Phase.PASSED, failure=None), UP),
     "its job is reversible": facts(failed(migrated=True), rollout={"reversible": True}, may_hold_data=False),
+    "its volume is declared safe": on_cluster(facts(rollout={"reversible": True}, may_hold_data=False)),
+    "its image never reached the volume": on_cluster(facts(failed(FailureCause.NOT_PULLED))),
     "it halted without data": facts(failed(FailureCause.HALTED), UP, may_hold_data=False),
     "it halted and does not serve": facts(failed(FailureCause.HALTED)),
     "the other tool may be overruled": facts(EXTERNAL, rollout={"roll_back_external": True}),

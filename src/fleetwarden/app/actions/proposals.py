@@ -54,6 +54,7 @@ from fleetwarden.domain.releases import revisions
 from fleetwarden.domain.releases.application_release import Reported
 from fleetwarden.domain.releases.applications import application_of, with_application
 from fleetwarden.domain.releases.history import APPROVAL, History, Origin, Release, running_revisions
+from fleetwarden.domain.releases.restoring import why_futile
 from fleetwarden.domain.releases.revisions import AS_BEFORE
 from fleetwarden.domain.releases.rollback import Escalate, Restorable, Target, as_observed, checked, stable
 from fleetwarden.domain.releases.rollback_decision import writes_at_stake
@@ -334,6 +335,7 @@ class ProposalOperations:
             if choice is not DataChoice.KEEP:
                 request = self._store.read(lambda tx: _with_kept_data(tx, request, service))
             request = self._store.read(lambda tx: _with_members_left(tx, request))
+            _refuse_futile(request, seen)
         if kind == Kind.DEPLOY:
             request = self._as_lone_deploy(request, service, seen)
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
@@ -629,3 +631,9 @@ def _refuse_other_body(
     same = (before.kind, before.target, dict(before.params), before.reason, before.break_glass)
     if same != (kind, target, dict(params), reason, break_glass):
         raise other_body(before)
+
+
+def _refuse_futile(rollback: ActionRequest, seen: ObservedService) -> None:
+    """Raise Refused if the rollback would start what runs already."""
+    if reason := why_futile(target_of(rollback), seen):
+        raise Refused(f"nothing was proposed: {reason}", code="not_served")

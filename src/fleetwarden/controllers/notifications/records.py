@@ -15,15 +15,16 @@ from fleetwarden.domain.failures import Failing, Note
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
 from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
-from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.model import FailedRelease, IncidentFacts
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.reconciliation.overrides import ForeignState
 from fleetwarden.domain.releases.applications import application_of
-from fleetwarden.domain.releases.history import History, Release
+from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.releases.names import Names, names_among, names_of, short
+from fleetwarden.domain.releases.restoring import leaves_data
 from fleetwarden.domain.releases.risks import approval_obstacle
 from fleetwarden.domain.releases.versions import SNAPSHOT, STILL_DECLARED_BY
 from fleetwarden.domain.rollouts.report import FILE_NOTES, warnings_of
@@ -222,6 +223,15 @@ class StoredRecords:
             declared_by=self._declared_by(current),
         )
 
+    def _goes_back_on_its_data(self, history: History, failed: Release) -> bool:
+        """Whether an earlier revision runs, or is proposed, on data that no copy can take back."""
+        service, seen = self.service(history.service), self._surroundings.seen(history.service)
+        if service is None or seen is None or not leaves_data(service, seen) or failed.cause is FailureCause.NOT_PULLED:
+            return False
+        if failed.runs:
+            return failed.phase is Phase.FAILED and failed.rollback is not None and not failed.rollback.refusal
+        return not history.was_overtaken(failed)
+
     def _declared_by(self, current: Release) -> str:
         """Return the tool that still declares the revision which this release has rolled back, or ""."""
         outcome = self.action(current.action_seq).outcome if current.is_rollback and current.action_seq else None
@@ -245,5 +255,7 @@ class StoredRecords:
                             if member is history
                             else Failing.CAUSE_ON_SERVICE.of(service=member.service, cause=note)
                         )
+            if member is history and self._goes_back_on_its_data(history, failed):
+                yield Note.DATA_STAYS.of()
             if own.snapshot and not own.snapshot_removed and member.was_overtaken(own):
                 yield Note.FIX_RUNS_ON_ITS_DATA.of(source=own.snapshot)

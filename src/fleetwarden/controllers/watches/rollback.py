@@ -30,6 +30,7 @@ from fleetwarden.domain.releases.applications import with_application
 from fleetwarden.domain.releases.database_errors import shows_database_outage
 from fleetwarden.domain.releases.history import APPROVAL, FailureCause, Release
 from fleetwarden.domain.releases.progression import ATTEMPTS_MAX
+from fleetwarden.domain.releases.restoring import leaves_data
 from fleetwarden.domain.releases.rollback import Escalate, Nothing, Target
 from fleetwarden.domain.releases.rollback_decision import (
     DataEffect,
@@ -196,7 +197,7 @@ def _reason(watch: DeployWatch, facts: Facts, target: Target) -> str:
 
 def data_caveat(facts: Facts) -> str:
     """Return the warning that the rollback leaves the data as it is, or ""."""
-    return DATA_STAYS if facts.data is DataEffect.KEEPS else ""
+    return DATA_STAYS if facts.data is DataEffect.KEEPS or leaves_data(facts.service, facts.seen) else ""
 
 
 def _step_after(failed: FailedWatch, facts: Facts, decision: RollBack, admission: Admission) -> Step:

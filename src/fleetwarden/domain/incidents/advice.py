@@ -36,6 +36,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import versions
 from fleetwarden.domain.releases.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.releases.history import APPROVAL, Origin
+from fleetwarden.domain.releases.restoring import leaves_volume
 from fleetwarden.domain.releases.rollback import Escalate
 from fleetwarden.domain.releases.rollback_decision import target_of
 from fleetwarden.domain.sentences import clipped, prose
@@ -159,7 +160,20 @@ def _partial_rollback(fault: Fault, situation: Situation) -> Advice | None:
     if not (situation.is_idle and situation.unrestored):
         return None
     text = f"It was rolled back in part: {situation.unrestored}"
+    if leaves_volume(situation.service, situation.seen):
+        check = replace(
+            remedies.restore_rest(fault.service), label="Check or restore its data, and then close this incident"
+        )
+        return _person(text, check, remedies.inspect(fault.service))
     return _person(text, remedies.restore_rest(fault.service), remedies.inspect(fault.service))
+
+
+def _outside_cause(fault: Fault, situation: Situation) -> Advice | None:
+    """Advise correcting the configuration after another tool has undone a restart that failed."""
+    if not (situation.is_idle and situation.release_behind(fault) is not None and situation.outside_cause):
+        return None
+    text = f"No new replica has become ready, and {situation.outside_cause}"
+    return _person(text, remedies.restart(fault.service, "", "Once that is corrected, restart it"))
 
 
 def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
@@ -454,6 +468,7 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _stalled_rollout,
     _fails_on_migrated_data,
     _partial_rollback,
+    _outside_cause,
     _runs_on_migrated_data,
     _split_application,
     _rollback_by_platform,

@@ -31,6 +31,7 @@ from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases import versions
 from fleetwarden.domain.releases.history import FailureCause, Release
+from fleetwarden.domain.releases.restoring import leaves_data
 from fleetwarden.domain.sentences import clipped, listed
 from fleetwarden.domain.watches.serving import is_unanswered
 
@@ -317,8 +318,15 @@ def _still_healthy(fault: Fault, situation: Situation) -> Fault:
 
 def _title_after_release(fault: Fault, situation: Situation) -> str:
     """Return a title that names the failed version and the running one."""
-    failed = f"{_failed_name(fault, situation)} {_ending(situation.release_behind(fault))}"
-    return abbreviated(f"{fault.service} {failed} and {_what_runs(fault, situation)}, {_count(fault)}")
+    release = situation.release_behind(fault)
+    failed = f"{_failed_name(fault, situation)} {_ending(release)}"
+    title = abbreviated(f"{fault.service} {failed} and {_what_runs(fault, situation)}, {_count(fault)}")
+    is_taken_back = release is not None and not (
+        release.runs or situation.is_superseded or release.cause is FailureCause.NOT_PULLED
+    )
+    return (
+        f"{title}; no data was restored" if is_taken_back and leaves_data(situation.service, situation.seen) else title
+    )
 
 
 def _what_runs(fault: Fault, situation: Situation) -> str:

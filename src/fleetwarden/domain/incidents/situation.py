@@ -14,6 +14,7 @@ from fleetwarden.domain.reconciliation.planner import still_needed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import versions
 from fleetwarden.domain.releases.history import Origin, Release, running_revisions
+from fleetwarden.domain.releases.restoring import leaves_volume, why_futile
 from fleetwarden.domain.releases.rollback import Nothing
 from fleetwarden.domain.releases.rollback_decision import Decision
 
@@ -234,12 +235,24 @@ class Situation(Record):
         if rollback is None:
             return ""
         involves_snapshot = bool(rollback.stopped_at)
-        if involves_snapshot:  # the missing part is data
+        if involves_snapshot or leaves_volume(self.service, self.seen):  # the missing part is data
             return rollback.unrestored
         if self.service.capabilities.stepped:  # the rollback itself has seen each replica start
             return ""
         started_since = (each for each in self.seen.instances if (each.started_at or 0) > rollback.at)
         return "" if any(each.status is InstanceStatus.UP for each in started_since) else rollback.unrestored
+
+    @property
+    def outside_cause(self) -> str:
+        """Why the failure of the last release lies outside its revision, until a replica has become ready since.
+
+        Replicas from before that release prove nothing, since they have not read what has changed.
+        """
+        if self.release is None or self.accepted:
+            return ""
+        started_since = (each for each in self.seen.instances if (each.started_at or 0) > self.release.at)
+        is_disproved = any(each.status is InstanceStatus.UP for each in started_since)
+        return "" if is_disproved else why_futile(self.release.revision, self.seen)
 
     @property
     def is_on_migrated_data(self) -> bool:

@@ -352,6 +352,7 @@ def _outlasts_health(fault: Fault, situation: Situation) -> bool:
             situation.is_back_unverified(fault),
             situation.failing_change(fault) is not None,
             situation.is_on_migrated_data,
+            situation.release_behind(fault) is not None and situation.outside_cause,
             situation.split,
             situation.beside_job,
             _precedes_rollback(fault, situation),

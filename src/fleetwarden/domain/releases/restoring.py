@@ -24,6 +24,26 @@ def cannot_restore(revision: Revision, service: Service, observed: ObservedServi
     return ""
 
 
+def why_futile(revision: Revision, observed: ObservedService) -> str:
+    """Return why a rollback to this revision could change nothing, with the next step, or ""."""
+    point = _restore_point(revision, observed)
+    return point.obstacle if point is not None and point.is_futile else ""
+
+
+def leaves_volume(service: Service, observed: ObservedService) -> bool:
+    """Whether an earlier revision would start on a volume without a copy, which the service does not declare safe."""
+    return service.capabilities.guards_volumes and observed.has_volume and service.rollout.reversible is not True
+
+
+def leaves_data(service: Service, observed: ObservedService) -> bool:
+    """Whether a rollback may leave changed data behind, on a substrate that copies none."""
+    capabilities = service.capabilities
+    may_have_data = capabilities.hides_data or (
+        capabilities.guards_volumes and (observed.has_volume or observed.needs_volume)
+    )
+    return may_have_data and service.rollout.reversible is not True
+
+
 def rollback_effect(revision: Revision, service: Service, observed: ObservedService) -> str:
     """Return what a rollback to this revision restores besides its version, or "" if the substrate does not say."""
     if (point := _restore_point(revision, observed)) is not None:

@@ -19,6 +19,7 @@ from fleetwarden.domain.releases.applications import Application
 from fleetwarden.domain.releases.database_errors import DATABASE_UNAVAILABLE
 from fleetwarden.domain.releases.gitops import undone_by_sync
 from fleetwarden.domain.releases.history import APPROVAL, FailureCause, History, Origin, Release
+from fleetwarden.domain.releases.restoring import leaves_volume
 from fleetwarden.domain.releases.rollback import Escalate, Nothing, Restorable, Target
 
 RESTART_S = 60.0  # the least time for a release to serve again after one crash
@@ -115,6 +116,7 @@ class ApprovalCause(Enum):
     PORT_CLOSED = auto()
     DEPENDANT_FAILED = auto()
     JOB_HAS_RUN = auto()
+    VOLUME_NOT_COPIED = auto()
     HALTED_WHILE_SERVING = auto()
     APPLIED_AGAIN = auto()
     NEVER_SEEN_RUNNING = auto()
@@ -300,6 +302,13 @@ def _job_has_run(facts: Facts) -> str:
     return f"a job of the release has run, and {_MAY_NOT_FIT}"
 
 
+def _volume_not_copied(facts: Facts) -> str:
+    """Require approval if the release has run with a writable volume, of which its platform takes no copy."""
+    if facts.release.cause is FailureCause.NOT_PULLED or not leaves_volume(facts.service, facts.seen):
+        return ""
+    return f"the release could write to a volume that has no copy, and {_MAY_NOT_FIT}"
+
+
 def _halted_while_serving(facts: Facts) -> str:
     """Require approval if the rollout ended halfway, and a replica of the release is ready."""
     if facts.release.cause is not FailureCause.HALTED or not _serves(facts):
@@ -381,6 +390,7 @@ APPROVAL_RULES: tuple[tuple[ApprovalCause, frozenset[DataEffect], Callable[[Fact
     (ApprovalCause.PORT_CLOSED, _KEEPS, _port_closed),
     (ApprovalCause.DEPENDANT_FAILED, _NO_RESTORE, _dependant_failed),
     (ApprovalCause.JOB_HAS_RUN, _NO_RESTORE, _job_has_run),
+    (ApprovalCause.VOLUME_NOT_COPIED, _NO_RESTORE, _volume_not_copied),
     (ApprovalCause.HALTED_WHILE_SERVING, _KEEPS, _halted_while_serving),
     (ApprovalCause.APPLIED_AGAIN, _NO_RESTORE, _applied_again),
     (ApprovalCause.NEVER_SEEN_RUNNING, _NO_RESTORE, _never_seen_running),

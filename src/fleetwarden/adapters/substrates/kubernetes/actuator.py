@@ -164,7 +164,7 @@ class KubernetesActuator:
                 detail += f"; if a failed pod blocks the rollout, delete it with kubectl: {error}"
         evidence = {"uid": workload.metadata.uid, "resource_version": workload.metadata.resource_version}
         evidence |= {STILL_DECLARED_BY: manager} if manager else {}
-        if request.kind == Kind.ROLLBACK and (warning := shortfall or unrestored(workload, written)):
+        if request.kind == Kind.ROLLBACK and (warning := _left_undone(call, shortfall, workload, written)):
             evidence[UNRESTORED], detail = warning, f"{detail}; {warning}"
         if drained is not None:
             evidence["drain"] = msgspec.to_builtins(drained)
@@ -379,3 +379,11 @@ def _earlier_template(
             shortfall = f"other fields of the pod template differ from that revision and were not restored: {error}"
             return image_only, shortfall
         raise Refused(message, code="configuration_changed", hint="use helm or kubectl") from error
+
+
+def _left_undone(call: ActuationCall, shortfall: str, before: Workload, after: Workload) -> str:
+    """What a rollback has not restored, or "". A release whose image was never pulled has changed no data."""
+    has_run = call.observed is None or not call.observed.pull_error
+    leaves_data = has_run and before.spec.template.has_volume and call.service.rollout.reversible is not True
+    data = "its volume has no copy, so the data is as the release left it" if leaves_data else ""
+    return "; ".join(filter(None, (data, shortfall or unrestored(before, after))))

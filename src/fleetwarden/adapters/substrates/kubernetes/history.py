@@ -9,6 +9,7 @@ import msgspec
 from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.objects import (
     ACTION,
+    RESTARTED_AT,
     WORKLOADS,
     Fields,
     Object,
@@ -20,10 +21,19 @@ from fleetwarden.adapters.substrates.kubernetes.objects import (
 from fleetwarden.adapters.substrates.kubernetes.spec import STATEFUL_SET, KubernetesSpec
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.fleet import RestorePoint
 from fleetwarden.domain.images import unpinned
 from fleetwarden.domain.releases.differences import RevisionSettings, flattened
+from fleetwarden.domain.sentences import listed
 
 _CONFIGURATION_MARK = re.compile("checksum|hash|reloader", re.IGNORECASE)
+_RESTART = ("annotations", RESTARTED_AT)
+_CONFIGURATION = {  # the fields of a pod that name such an object
+    **{(field, "name"): "ConfigMap" for field in ("configMap", "configMapRef", "configMapKeyRef")},
+    **{(field, "name"): "Secret" for field in ("secret", "secretRef", "secretKeyRef")},
+    ("secret", "secretName"): "Secret",
+}
+_ESCAPED_BY_GO = {ord(char): f"\\u{ord(char):04x}" for char in "&<>\u2028\u2029"}
 
 
 class _Spec(Fields):
@@ -94,9 +104,15 @@ def kept_settings(
     api: Api, spec: KubernetesSpec, workload: Workload, revisions: Collection[Revision]
 ) -> dict[Revision, RevisionSettings]:
     """The fields of the pod templates of these revisions, as far as Kubernetes keeps them. Raises FleetError."""
-    found, versions = {}, {each.version for each in revisions}
+    found = _kept(api, spec, workload, {each.version for each in revisions})
+    return {each: found[each.definition] for each in revisions if each.definition in found}
+
+
+def _kept(api: Api, spec: KubernetesSpec, workload: Workload, versions: Collection[str]) -> dict[str, RevisionSettings]:
+    """The fields of the kept templates by digest: of those with one of these images, or of all if one is ""."""
+    found = {}
     for template in _templates(api, spec, workload):
-        if "" not in versions and versions.isdisjoint(each["image"] for each in template["spec"]["containers"]):
+        if "" not in versions and not any(each["image"] in versions for each in template["spec"]["containers"]):
             continue
         template["metadata"].get("labels", {}).pop("pod-template-hash", None)
         template["metadata"].get("annotations", {}).pop(ACTION, None)
@@ -104,9 +120,41 @@ def kept_settings(
         if spec.workload_kind == STATEFUL_SET:  # a ControllerRevision has the fields in another order
             digest = _rendered_digest(api, spec, {**template, "$patch": "replace"})
         else:
-            digest = msgspec.json.decode(msgspec.json.encode(template), type=Template).digest
+            digest = msgspec.json.decode(_as_the_server_writes(template), type=Template).digest
         found[digest] = flattened({**template["metadata"], **template["spec"]})
-    return {each: found[each.definition] for each in revisions if each.definition in found}
+    return found
+
+
+def _as_the_server_writes(template: Mapping[str, Any]) -> bytes:
+    """A digest covers the server's own bytes, and Go escapes more characters in JSON than it has to."""
+    return msgspec.json.encode(template).decode().translate(_ESCAPED_BY_GO).encode()
+
+
+def restore_points(api: Api, spec: KubernetesSpec, workload: Workload) -> tuple[RestorePoint, ...] | None:
+    """The kept revisions, if one differs from the current template only by a restart. Raises FleetError.
+
+    Returns None while Kubernetes has not recorded the current template.
+    """
+    kept, template = _kept(api, spec, workload, ("",)), workload.spec.template
+    if (current := kept.pop(template.digest, None)) is None:
+        return None
+    container = workload.container(spec.container)
+    points = []
+    for digest, settings in kept.items():
+        is_futile = {**settings, _RESTART: ""} == {**current, _RESTART: ""}
+        revision = Revision(version=str(settings.get(("containers", container, "image"), "")), definition=digest)
+        points.append(
+            RestorePoint(revision=revision, obstacle=_outside_cause(current) * is_futile, is_futile=is_futile)
+        )
+    return tuple(points) if any(each.is_futile for each in points) else ()
+
+
+def _outside_cause(settings: RevisionSettings) -> str:
+    named = (
+        f"the {_CONFIGURATION[path[-2:]]} {name}" for path, name in settings.items() if path[-2:] in _CONFIGURATION
+    )
+    suspects = listed(sorted(set(named))) or "what a new pod needs in order to start"
+    return f"only a restart has changed its pod template, so the cause lies outside it; check {suspects}"
 
 
 def _with_image(template: Mapping[str, Any], name: str, image: str) -> Mapping[str, Any]:

@@ -19,6 +19,7 @@ from fleetwarden.domain.wall_time import from_wall
 FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
 ZEROED = "fleetwarden/zeroed"  # annotation: "KIND PREVIOUS_COUNT KEY" of our write of 0 replicas
+RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # annotation of the pod template: of kubectl's last restart
 USED_VERSION = "fleetwarden/resource-version"  # annotation: the declared resource_version that a write has used up
 _PROGRESSING = ("NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated")
 
@@ -252,10 +253,10 @@ class _PodSpec(Fields):
     @property
     def has_volume(self) -> bool:
         """Whether a container can write to lasting data."""
-        lasting = {volume.name for volume in self.volumes if volume.lasts}
+        transient = {volume.name for volume in self.volumes if not volume.lasts}  # a template lacks its claims' volumes
         mounts = (mount for each in (*self.init_containers, *self.containers) for mount in each.volume_mounts)
         return any(
-            each.name in lasting and not (each.read_only or each.mount_path.endswith(".sock")) for each in mounts
+            each.name not in transient and not (each.read_only or each.mount_path.endswith(".sock")) for each in mounts
         )
 
 
@@ -274,12 +275,14 @@ class Template(Fields):
     digest: str = ""
     probed: bool = False
     names_node: bool = False  # its pods bypass the scheduler
+    has_volume: bool = False
 
     def __post_init__(self) -> None:
         self.metadata.annotations.pop(ACTION, None)
         self.digest = hashlib.sha256(msgspec.json.encode([self.metadata, self.spec])).hexdigest()[:32]
         pod = msgspec.json.decode(self.spec, type=_PodSpec)
         containers, self.names_node = pod.containers, bool(pod.node_name)
+        self.has_volume = pod.has_volume
         self.init_images = {container.name: container.image for container in pod.init_containers}
         self.images = {container.name: container.image for container in containers}
         self.probed = any(each.readiness_probe is not None or each.liveness_probe is not None for each in containers)

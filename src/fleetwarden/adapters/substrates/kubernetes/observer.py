@@ -12,14 +12,15 @@ from contextlib import suppress
 
 import msgspec
 
-from fleetwarden.adapters.substrates.kubernetes.objects import Pod
+from fleetwarden.adapters.substrates.kubernetes.history import restore_points
+from fleetwarden.adapters.substrates.kubernetes.objects import RESTARTED_AT, Pod, Workload
 from fleetwarden.adapters.substrates.kubernetes.readers import CachedReader, Clusters, Reader
 from fleetwarden.adapters.substrates.kubernetes.repair import check_budgets, is_cordoned
 from fleetwarden.adapters.substrates.kubernetes.running_image import RunningImages
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec, spec_of
 from fleetwarden.adapters.substrates.kubernetes.status import observation
 from fleetwarden.domain.errors import FleetError, NotFound, Refused, Retryable
-from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service, ServiceStatus
+from fleetwarden.domain.fleet import InstanceStatus, ObservedService, RestorePoint, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
 
 FIRST_LIST_S = 6.0
@@ -40,6 +41,7 @@ class KubernetesFleetObserver:
         self._failing: dict[str, dict[str, Micros]] = {}  # by service and pod: since when it has been down
         self._nodes: dict[tuple[CachedReader, str], tuple[float, bool]] = {}  # when it was read, and if it is cordoned
         self._images = RunningImages()
+        self._points: dict[str, tuple[str, tuple[RestorePoint, ...]]] = {}  # by service, with the template's digest
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
         groups: dict[CachedReader, list[Service]] = defaultdict(list)
@@ -90,7 +92,28 @@ class KubernetesFleetObserver:
             scalers = None
         image = self._images.of(service, workload, pods, cache.api) if direct or service.follow is not None else None
         since = self._failing_since(observed, protected)
-        return msgspec.structs.replace(observed, scalers=scalers, since=since, image=image)
+        points = self._restore_points(service, cache, workload, is_needed=direct or since is not None)
+        return msgspec.structs.replace(observed, scalers=scalers, since=since, image=image, restore_points=points)
+
+    def _restore_points(
+        self, service: Service, cache: CachedReader, workload: Workload, *, is_needed: bool
+    ) -> tuple[RestorePoint, ...]:
+        """Read them once for each template, and only after a restart by kubectl or the undoing of one."""
+        template = workload.spec.template
+        digest, points = self._points.get(service.name, ("", ()))
+        if digest == template.digest:
+            return points
+        if not (points or (is_needed and RESTARTED_AT in template.metadata.annotations)):
+            return ()
+        try:
+            found = restore_points(cache.api, spec_of(service), workload)
+        except Refused:  # without that permission, no rollback could restore a template either
+            found = ()
+        except FleetError:
+            found = None
+        if found is not None:
+            self._points[service.name] = template.digest, found
+        return found or ()
 
     def _cordoned(self, cache: CachedReader, pod: Pod) -> bool:
         key, now = (cache, pod.spec.node_name), time.monotonic()

@@ -44,6 +44,7 @@ class KubernetesSpec(Record):
         grows_in_rollout=True,
         replica_restart=True,
         runs_images=True,
+        guards_volumes=True,
     )
     host: ClassVar[None] = None
     versions: ClassVar[Mapping[str, VersionSpec]] = {}

@@ -26,6 +26,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.redaction import harmless_words, redact
+from fleetwarden.domain.releases.versions import DATA_STAYS
 
 NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")
@@ -83,7 +84,7 @@ def observation(
         released_by=released_by(workload),
         synced_by=synced_by(workload),
         ready_in_rollout=fewest_ready(spec, workload, pods),
-        side_effects=_UNBLOCKING if blocked else _SIDE_EFFECTS,
+        side_effects=_side_effects(workload, blocked=blocked),
         uid=workload.metadata.uid,
         generation=workload.metadata.generation,
         precondition=workload.metadata.resource_version,
@@ -92,9 +93,16 @@ def observation(
         rolling_out=workload.rolling_out and not stalled,
         rollout_paused=workload.rollout_paused,
         pull_error=_pull_error([pod for pod, each in zip(pods, replicas, strict=True) if not each.outdated]),
-        has_volume=any(pod.spec.has_volume for pod in pods[:1]),
+        has_volume=workload.spec.template.has_volume or any(pod.spec.has_volume for pod in pods[:1]),
         needs_volume=any(names_database(_environment(pod)) for pod in pods[:1]),
     )
+
+
+def _side_effects(workload: Workload, *, blocked: bool) -> Mapping[str, tuple[str, ...]]:
+    effects = _UNBLOCKING if blocked else _SIDE_EFFECTS
+    if not workload.spec.template.has_volume:
+        return effects
+    return {**effects, Kind.ROLLBACK: (*effects[Kind.ROLLBACK], DATA_STAYS)}
 
 
 def _pull_error(pods: Sequence[Pod]) -> str:

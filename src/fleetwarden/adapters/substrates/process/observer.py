@@ -238,6 +238,7 @@ class ProcessObserver:
             stopped_from=inventory.stopped_from,
             revisions=tuple(revisions.stored_in(inventory)),
             restore_points=revisions.restore_points(service, inventory),
+            side_effects=revisions.side_effects(service, inventory),
             withheld=inventory.revisions.withheld,
             since=self._status_since(service.name, status, oldest),
         )

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgspec
 
+from fleetwarden.adapters.substrates.placeholders import placeholders
 from fleetwarden.adapters.substrates.process.inventory import Inventory
 from fleetwarden.adapters.substrates.process.slots import LaunchSpec, Revisions, SlotFiles, SlotRecord, StoredRevision
 from fleetwarden.domain.actions import Kind, Revision
@@ -25,9 +26,15 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.releases.differences import RevisionSettings, flattened
 from fleetwarden.domain.releases.revisions import applies_edits, declared, is_edited_in_place, to_run
+from fleetwarden.domain.releases.versions import DATA_STAYS
 from fleetwarden.ports.actuation import ActuationCall
 
 KEPT = 10  # besides those that a slot has
+SAME_PROGRAM = (
+    "that version has the same command, folder and environment, so it would start the same files; "
+    "put the earlier files back, and restart it"
+)
+NO_WAY_BACK = "it cannot be rolled back, since both versions have the same command, folder and environment"
 
 
 def revision_of(record: SlotRecord) -> Revision:
@@ -151,16 +158,49 @@ def folders_for(call: ActuationCall, inventory: Inventory, launched: Service) ->
 
 
 def restore_points(service: Service, inventory: Inventory) -> tuple[RestorePoint, ...]:
-    """For the earlier revisions that ran behind a link, or with values that `env_file` no longer has."""
-    running = {revision_of(slot.record) for slot in inventory.counted if slot.record is not None}
+    """For the earlier revisions that ran behind a link, with other values of `env_file`, or as what runs now."""
+    records = [slot.record for slot in inventory.counted if slot.record is not None]
+    running = set(map(revision_of, records))
     points = []
     for stored in (each for each in inventory.revisions.stored if each.revision not in running):
+        if records and all(_starts_the_same(stored, record) for record in records):
+            points.append(RestorePoint(revision=stored.revision, obstacle=SAME_PROGRAM, is_futile=True))
+            continue
         removed = next((folder for folder in stored.folders.values() if not Path(folder).is_dir()), "")
         obstacle = removed and f"its working folder {removed} was removed; restore that folder, or deploy a version"
         notes = [f"it runs in {folder}, where {link} led" for link, folder in list(stored.folders.items())[:1]]
         note = "; ".join(filter(None, [*notes, outdated_variables(service, stored.launched)]))
         points.append(RestorePoint(revision=stored.revision, obstacle=obstacle, note=note))
     return tuple(points) if any(each.obstacle or each.note for each in points) else ()
+
+
+def _starts_the_same(stored: StoredRevision, record: SlotRecord) -> bool:
+    """Whether the revision has the same command, folder and environment as a replica, whatever its version."""
+    launch = stored.launched
+    if launch != record.launched or _names_version(launch):
+        return False
+    return not stored.folders if record.folder is None else stored.folders.get(record.folder[0]) == record.folder[1]
+
+
+def _names_version(launch: LaunchSpec) -> bool:
+    return "version" in placeholders(" ".join((*launch.command, launch.cwd, *launch.env.values())))
+
+
+def side_effects(service: Service, inventory: Inventory) -> dict[str, tuple[str, ...]]:
+    """A process's data is never copied. Nor is its program, so a release in the same place cannot be taken back."""
+    spec = service.process
+    assert spec is not None
+    launch = LaunchSpec(spec.command_of(service.version), spec.cwd, spec.env, spec.port)
+    records = [slot.record for slot in inventory.counted if slot.record is not None]
+    is_in_place = (
+        bool(records)
+        and not (spec.versions or _names_version(launch))
+        and all(each.launched == launch and each.folder is None for each in records)
+    )
+    return {
+        Kind.DEPLOY: (NO_WAY_BACK,) * is_in_place,
+        Kind.ROLLBACK: (DATA_STAYS,) * (service.rollout.reversible is not True),
+    }
 
 
 def outdated_variables(service: Service, launched: LaunchSpec | None) -> str:
