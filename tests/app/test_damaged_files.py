@@ -39,7 +39,13 @@ DAMAGE = {
     "emptied": lambda path: path.write_text(""),
     "deleted": lambda path: path.unlink(),
 }
-IN_CI = {("fleet.yml", "typo"), ("notify.yml", "typo"), ("notify.yml", "emptied"), ("notify.yml", "deleted")}
+IN_CI = {
+    ("fleet.yml", "typo"),
+    ("desired-state.yml", "deleted"),
+    ("notify.yml", "typo"),
+    ("notify.yml", "emptied"),
+    ("notify.yml", "deleted"),
+}
 
 
 def start(site, webhook):
@@ -75,7 +81,7 @@ def test_a_damaged_file_stops_neither_repairs_nor_pages(site, webhook, name, dam
     site.run(120, step=10, passes=EVERY_PASS)
     assert (site.calls().count("restart"), pages(webhook)) == (1, ["db"])
     switched_off = damage == "deleted" and name in ("events.yml", "sso.yml")
-    assert switched_off or any(name in str(body) for _, body in webhook.accepted) or name == "desired-state.yml"
+    assert switched_off or any(name in str(body) for _, body in webhook.accepted)
 
 
 def test_the_routes_are_kept_in_a_private_file_and_never_in_the_store(site, webhook):

@@ -30,6 +30,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     last_good_fleet: Fleet
     policy: Policy  # the active policy
     policy_problems: tuple[Problem, ...] = ()  # errors in a newer file that was rejected
+    missing_override: Problem | None = None  # the override file has disappeared, and still applies for a while
     loaded_at: Micros = 0
     freeze_file: str = ""  # path of a FREEZE file that exists now, or ""
     texts: tuple[SourceText, ...] = ()  # of the active policy and the last valid registry

@@ -41,6 +41,7 @@ class _Seen(msgspec.Struct, frozen=True):
     override: Document
     policy: Document
     warnings: tuple[Problem, ...]
+    missing_override: Problem | None = None  # also among the warnings
     env_files: tuple[str, ...] = ()  # fingerprints of those that changed since the registry was parsed
 
     @property
@@ -177,7 +178,7 @@ class ConfigurationFolder:
                 self._read_fleet(reading, stored=True)
             self._seen = readings[-1]
             self._seen = self._read_with_grace()
-            self._current = self._snapshot(self._read_fleet(self._seen), self._current)
+            self._current = self._snapshot(self._read_fleet(self._seen), self._seen, self._current)
 
     def _read_with_grace(self) -> _Seen:
         """The files, with an override file that has only just disappeared still in place."""
@@ -190,7 +191,9 @@ class ConfigurationFolder:
         if self._clock.monotonic() - self._missing_since >= MISSING_GRACE_S:
             return seen
         warning = Problem(previous.name, 0, f"is missing: its last content applies for up to {MISSING_GRACE_S:g} s")
-        return msgspec.structs.replace(seen, override=previous, warnings=(*seen.warnings, warning))
+        return msgspec.structs.replace(
+            seen, override=previous, warnings=(*seen.warnings, warning), missing_override=warning
+        )
 
     def _read_files(self) -> _Seen:
         self._registry, self._override, self._policy = (path.find() for path in self._paths)
@@ -229,9 +232,9 @@ class ConfigurationFolder:
         if old.policy.fingerprint != new.policy.fingerprint:
             policy, problems = self._read_policy(new.policy)
             before = msgspec.structs.replace(before, policy=policy, policy_problems=problems)
-        return self._snapshot(fleet, before)
+        return self._snapshot(fleet, new, before)
 
-    def _snapshot(self, fleet: Fleet, before: Configuration) -> Configuration:
+    def _snapshot(self, fleet: Fleet, seen: _Seen, before: Configuration) -> Configuration:
         return msgspec.structs.replace(
             before,
             fleet=fleet,
@@ -239,6 +242,7 @@ class ConfigurationFolder:
             loaded_at=self._clock.now(),
             texts=(self._policy_text, *self._registry_texts),
             earlier_texts=self._earlier_texts,
+            missing_override=seen.missing_override,
         )
 
     def _read_fleet(self, seen: _Seen, *, stored: bool = False) -> Fleet:

@@ -118,6 +118,10 @@ class ConfigurationMonitor:
         found: dict[str, Reason | None] = {"registry": _registry_problem(configuration.fleet)}
         if configuration.policy_problems:
             found["policy"] = Found.POLICY_INVALID.of(problem=_clipped(configuration.policy_problems[0]))
+        if (missing := configuration.missing_override) is not None:
+            found[missing.file] = Found.FILE_INVALID.of(
+                service=missing.file, problem=_clipped(missing), fallback="then only fleet.yml applies"
+            )
         for file in self._files.values():
             for problem in file.problems[:1]:
                 found[file.name] = Found.FILE_INVALID.of(
