@@ -17,7 +17,7 @@ def test_a_rollback_says_that_the_data_is_as_the_failed_release_left_it(host, we
     def heard(path):
         for name in ("service_faults", "incidents", "messages"):
             host.plane.tick(name)
-        return " ".join(body["text"] for to, body in webhook.accepted if to == path)
+        return " ".join(f"{body['summary']} {body['text']}" for to, body in webhook.accepted if to == path)
 
     monkeypatch.setattr(states, "STABLE", 0)
     targets = {"phone": {"url": f"{webhook.url}/phone", "quiet": True}, "hook": {"url": f"{webhook.url}/hook"}}

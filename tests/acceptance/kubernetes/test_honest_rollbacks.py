@@ -26,7 +26,7 @@ def create(kube, replicas, command, volume, **spec):
 def phone(plane, webhook):
     """Return a function that lists the texts which a push service would get."""
     plane.write("notify.yml", f"targets: {{phone: {{url: '{webhook.url}/', quiet: true}}}}\nroutes: [{{to: [phone]}}]")
-    return lambda: [body["text"] for _, body in webhook.accepted]
+    return lambda: [f"{body['summary']}\n{body['text']}" for _, body in webhook.accepted]
 
 
 def open_incidents(plane):
