@@ -28,7 +28,7 @@ from fleetwarden.domain.sentences import listed
 
 _CONFIGURATION_MARK = re.compile("checksum|hash|reloader", re.IGNORECASE)
 _RESTART = ("annotations", RESTARTED_AT)
-_CONFIGURATION = {  # the fields of a pod that name such an object
+_CONFIGURATION: Mapping[tuple[str, ...], str] = {  # the fields of a pod that name such an object
     **{(field, "name"): "ConfigMap" for field in ("configMap", "configMapRef", "configMapKeyRef")},
     **{(field, "name"): "Secret" for field in ("secret", "secretRef", "secretKeyRef")},
     ("secret", "secretName"): "Secret",
