@@ -116,7 +116,7 @@ def test_a_release_that_is_rolled_back_between_two_passes_pages_nobody(site):
     for _ in range(10):
         site.tick(passes=("fleet_reconciler", "service_faults", "incidents"))
     [incident] = site.store.read(lambda tx: tx.incidents.list(Page(limit=5)))
-    assert incident.title == "web 2 failed and 1 runs again, 3 of 3 ready"
+    assert incident.title == "web 2 failed and 1 runs again, 3 of 3 ready; no data was restored"
     entries = site.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))
     assert [entry.summary for entry in entries if entry.severity == "critical"] == []
 

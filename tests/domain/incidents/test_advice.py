@@ -2,11 +2,11 @@
 
 import pytest
 
-from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.availability.symptoms import OpenAlert
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.events.model import Severity
-from fleetwarden.domain.fleet import Inactive, InstanceStatus, Mode, ServiceStatus
+from fleetwarden.domain.fleet import Inactive, InstanceStatus, Mode, RestorePoint, ServiceStatus
 from fleetwarden.domain.incidents.advice import ADVICE
 from fleetwarden.domain.incidents.rollout_status import RolloutState, RolloutStatus
 from fleetwarden.domain.lifecycles import DataState, Phase
@@ -34,6 +34,7 @@ EXITED = seen(InstanceStatus.UNKNOWN, status=ServiceStatus.UNKNOWN, replica={"in
 MIGRATED = failed_release(runs=False, migrated=True, unrestored="its data")
 GOOD = RollBack(target=Target(release=release("1"), params={"version": "1"}, reason=""))
 DEPLOY = request(Kind.DEPLOY, version="2")
+ONLY_RESTARTED = RestorePoint(revision=Revision(version="2"), obstacle="check the ConfigMap", is_futile=True)
 FREEZE = Block(cause=Cause.FREEZE, reason="", service="web", ref="fleetwarden freeze off")
 
 
@@ -106,6 +107,13 @@ ROWS = [
         "It was rolled back in part",
         "rollout accept",
     ),
+    (
+        "outside_cause",
+        case(seen(UP, restore_points=(ONLY_RESTARTED,)), **failed_release(runs=False)),
+        "person",
+        "No new replica",
+        "action propose restart_service",
+    ),
     ("runs_on_migrated_data", case(seen(UP), **MIGRATED), "person", "Its health check may pass", "executions show X-7"),
     (
         "split_application",
@@ -123,6 +131,13 @@ ROWS = [
     ),
     ("lost_network", case(seen(DOWN, replica={"disconnected": True}), watched="1"), "person", "", "explain"),
     ("lost_node", case(seen(DOWN, replica={"node_lost": True}), watched="1"), "person", "", "explain"),
+    (
+        "stopped_answering",
+        case(seen(DOWN, replica={"unanswered": "it hangs"})),
+        "person",
+        "It has no health check",
+        "action propose restart_service",
+    ),
     ("shared_approval", case(NEW, shared=approval(Kind.ROLLBACK), **failed_release()), "person", "", "approvals grant"),
     (
         "risky_rollback",
