@@ -13,7 +13,7 @@ from tests.webhook import webhook
 pytestmark = pytest.mark.slow
 
 __all__ = ["site", "webhook"]  # fixtures
-EVERY_PASS = (*PASSES, "messages")
+EVERY_PASS = (*PASSES, "event_sources", "messages")
 FILES = {  # the content, and a key with its misspelling
     "fleet.yml": ("version: 1\nservices: [{name: web, replicas: 2}, {name: db, replicas: 1}]", "replicas", "replicsa"),
     "desired-state.yml": ("version: 1\nservices: [{name: web, replicas: 2}]", "replicas", "replicsa"),
