@@ -49,7 +49,7 @@ class DecimalMark(StrEnum):
 
 
 class Notation(NamedTuple):
-    """What the options say about a file. None leaves it to the file's other cells."""
+    """The options for reading a file. None leaves a choice to the file's other cells."""
 
     zone: tzinfo = UTC
     date_order: DateOrder | None = None

@@ -140,7 +140,7 @@ class Limit(NamedTuple):
 
 
 class Constraints(NamedTuple):
-    """What the rules that bind a request require of it, whatever the time and the budgets. `where` is their source."""
+    """The requirements of the rules that bind a request, whatever the time and budgets. `where` is their source."""
 
     where: str
     tier: Tier

@@ -382,7 +382,7 @@ def _earlier_template(
 
 
 def _left_undone(call: ActuationCall, shortfall: str, before: Workload, after: Workload) -> str:
-    """What a rollback has not restored, or "". A release whose image was never pulled has changed no data."""
+    """Describe the parts that a rollback leaves, or "". A release whose image was never pulled has changed no data."""
     has_run = call.observed is None or not call.observed.pull_error
     leaves_data = has_run and before.spec.template.has_volume and call.service.rollout.reversible is not True
     data = "its volume has no copy, so the data is as the release left it" if leaves_data else ""
