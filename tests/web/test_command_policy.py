@@ -17,6 +17,7 @@ BARRED = Rule(team="ext", target="web", tier=Tier.FORBIDDEN, where="policy.yml:7
 EXEMPT = {
     "proposals, which the gate decides": ["/actions", "/gate/flagger", "/page/propose"],
     "votes, which a rule's approvers decide": ["/approvals/grant", "/approvals/reject", "/page/approvals"],
+    "answers, which need an approver and are tested below": ["/services/{name}/unprotected", "/page/unprotected"],
     "evidence for controllers": ["/signals", "/events", "/events/{source}", "/updates/check", "/page/updates"],
     "no effect on a service": [
         "/policy/suggestions",
@@ -70,6 +71,12 @@ def test_no_changing_route_bypasses_the_rules_of_its_caller(world):
     assert len(answers) >= 25
     assert {route: text for route, text in answers.items() if BARRED.where not in text} == {}
     assert admin.get("/journal", params={"kind": "refusal", "target": "web"}).json()["items"]
+
+
+def test_a_standing_answer_obeys_the_rules_of_a_deploy(world):
+    browser = world.browser_of(world.token("contractor", "approver", teams=("ext",)))
+    browser.send("/page/unprotected", places='{"web": ["/data"]}')
+    assert BARRED.where in browser.message()
 
 
 def test_lifting_every_freeze_is_judged_by_the_freezes_that_are_active(world):

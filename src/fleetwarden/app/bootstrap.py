@@ -478,7 +478,7 @@ class Plane:
             reconciler_lease=self._reconciler_lease,
             image_changes=engines.image_changes,
             expired_images=engines.expired_images,
-            equals_snapshot=engines.equals_snapshot,
+            harmless_changes=engines.harmless_changes,
             probe_ports=engines.probe_ports,
             snapshot_keeper=engines.snapshot_keeper,
         )
@@ -733,7 +733,11 @@ class Plane:
             self._record_tokens,
         )
         self.approving = ApprovalOperations(
-            self.desk, self.store, self.sso.membership.withdraw_unconfirmed_votes, self.sso.person_named
+            self.desk,
+            self.store,
+            self.sso.membership.withdraw_unconfirmed_votes,
+            self.sso.person_named,
+            store_answers=self.components.protection.store_answers,
         )
         self.proposing = ProposalOperations(
             self.ids,

@@ -55,7 +55,7 @@ class ComponentContext:
     refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
     image_changes: Callable[[Service], Iterator[ImageChange]]  # see `ImagePlanner`
     expired_images: Callable[[Service], Iterator[ImageChange]]
-    equals_snapshot: Callable[[Service, str], bool]
+    harmless_changes: Callable[[Service, str], tuple[str, ...] | None]
     probe_ports: Callable[[Service], bool]
     snapshot_keeper: Callable[[Service], SnapshotKeeper | None]
 

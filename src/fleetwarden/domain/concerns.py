@@ -33,6 +33,7 @@ class Topic(StrEnum):
     NOT_PLACED = auto()
     UPDATE_WAITS = auto()
     UPDATE_PASSED_OVER = auto()
+    UNPROTECTED = auto()
     REPOSITORY_FAILS = auto()
     CONFIGURATION = auto()
     RESTORE = auto()
@@ -73,6 +74,9 @@ class Found(Code):
     UPDATE_AVAILABLE = auto()
     UPDATE_HELD = auto()
     NOT_UPDATED = auto()
+    UPDATES_WOULD_ASK = auto()
+    ALL_PROTECTED = auto()
+    SOME_UNPROTECTED = auto()
     CANNOT_POLL = auto()
     FILE_INVALID = auto()
     POLICY_INVALID = auto()
@@ -111,6 +115,7 @@ RULES: Mapping[Topic, Rule] = {
     Topic.NOT_PLACED: Rule(NoticeKind.NOT_PLACED, "autoscaler", Found.REPLICAS_PLACED),
     Topic.UPDATE_WAITS: Rule(NoticeKind.UPDATE, "follow"),
     Topic.UPDATE_PASSED_OVER: Rule(NoticeKind.UPDATE, "follow"),
+    Topic.UNPROTECTED: Rule(NoticeKind.UPDATE, "follow"),
     Topic.REPOSITORY_FAILS: Rule(NoticeKind.UPDATE, "follow"),
     Topic.CONFIGURATION: Rule(NoticeKind.CONFIGURATION, "plane", Found.FILE_VALID),
     Topic.RESTORE: Rule(NoticeKind.RESTORE, "plane", Found.STORE_RELEASED),

@@ -18,6 +18,7 @@ from fleetwarden.domain.contract.parser import Declared, UnitSpec
 from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import RunningImage
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.secret_values import has_named_secret
 from fleetwarden.domain.specs.follow import FollowBlock, Track
@@ -614,9 +615,8 @@ class ObservedService(Record, gc=False):
     ephemeral: bool = False  # its platform removes it when it ends, or has done so after a crash at `since`
     restore_points: tuple[RestorePoint, ...] = ()  # the latest first, where the substrate checks them
     snapshots: tuple[str, ...] | None = None  # the ids of the stored copies of its data, where those are known
-    databases: tuple[str, ...] = ()  # those that a deploy would copy too, unless they have other users
     lost_snapshots: tuple[str, ...] = ()  # the ids of the copies that something other than the plane has removed
-    snapshot_paths: tuple[str, ...] = ()  # those that a deploy would copy
+    protection: Protection | None = None  # of its data in a deploy, as far as its configuration shows, where known
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
     pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled
     lost_data_at: Micros | None = None  # it seems to have started then without its data, as `warning` explains

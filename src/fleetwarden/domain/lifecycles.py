@@ -214,7 +214,7 @@ DATA: Lifecycle[DataState] = Lifecycle(
         # A rollback starts here. It skips RESTORING if its service has no data of its own.
         _D.IN_USE: frozenset({_D.RESTORING, _D.RESTORED, _D.ACCEPTED, _D.OVERRULED}),
         _D.RESTORING: frozenset({_D.RESTORED, _D.NOT_RESTORED, _D.ACCEPTED}),
-        _D.RESTORED: frozenset({_D.OVERRULED}),
+        _D.RESTORED: frozenset({_D.RESTORING, _D.OVERRULED}),
         _D.ACCEPTED: frozenset({_D.OVERRULED}),
     },
 )

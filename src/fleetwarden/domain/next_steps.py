@@ -48,6 +48,7 @@ class Verb(StrEnum):
     DEPLOY_UPDATE = auto()
     FORCE_UPDATE = auto()
     RESUME_UPDATES = auto()
+    ACCEPT_UNPROTECTED = auto()
     # To end what blocks the plane
     LIFT_FREEZE = auto()
     LIFT_ONE_FREEZE = auto()
@@ -95,6 +96,7 @@ _COMMANDS: Mapping[Verb, str] = {
     Verb.DEPLOY_UPDATE: "fleetwarden updates deploy {service}",
     Verb.FORCE_UPDATE: "fleetwarden updates deploy {service} --break-glass --reason …",
     Verb.RESUME_UPDATES: "fleetwarden updates resume {service}",
+    Verb.ACCEPT_UNPROTECTED: "fleetwarden snapshots accept {service}",
     Verb.LIFT_FREEZE: "{ref}",  # one LIFT_ONE_FREEZE for each freeze in the way
     Verb.LIFT_ONE_FREEZE: "fleetwarden freeze off {ref}",
     Verb.REMOVE_FREEZE_FILE: "remove the FREEZE file",

@@ -5,6 +5,7 @@ from enum import IntEnum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import DataState, Direction, OldCopy
+from fleetwarden.domain.protection.record import Place, Protection
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_waits import Wait, WaitReason, WayOut
@@ -181,7 +182,7 @@ class Rollout(Record):
     steps: int = 0  # how many were fenced
     unanswered: int = 0  # consecutive steps with an unknown outcome
     rejection: Rejection | None = None  # of its last step, which is retried
-    begun_at: Mapping[Verb, Micros] = {}  # when its backup, job, task, stop or start of all replicas last began
+    begun_at: Mapping[Verb, Micros] = {}  # when its backup, job, task, new copy, or stop or start of all last began
 
     # Its jobs
     jobs: Mapping[str, JobProgress] = {}  # by name, including those that other members of its application have run
@@ -193,9 +194,10 @@ class Rollout(Record):
     data: DataState = DataState.UNCHANGED
     tasks: tuple[Task, ...] = ()  # those that have ended
     paths: tuple[str, ...] = ()  # that its snapshot covers
-    off_limits: tuple[str, ...] = ()  # the selectors of its databases that it may not stop, and so does not copy
+    off_limits: tuple[str, ...] = ()  # the selectors of its companions that it may not stop
     reserved: tuple[str, ...] = ()  # the selectors of the companions that it stops; see `reservations`
-    uncovered: bool = False  # the service may also keep data that no snapshot has
+    protection: Protection | None = None  # as it stood when the rollout began to copy or to change anything
+    left: tuple[str, ...] = ()  # the places that its restore has not proved to be as they were
     stopped: tuple[str, ...] = ()  # the replicas that it has stopped for a snapshot, and has to leave running
     stopped_at: Micros = 0
     quiet_until: Micros = 0  # until then, that stop does not count as an outage
@@ -296,11 +298,21 @@ class Rollout(Record):
         return is_before_own_restore and of_application is DataState.RESTORING
 
     @property
+    def gaps(self) -> tuple[Place, ...]:
+        """The places that its release can change, and that have no copy."""
+        return () if self.protection is None else self.protection.gaps
+
+    @property
+    def has_run_release(self) -> bool:
+        """Whether a job or a new copy may have run on the data."""
+        return bool(self.jobs or self.replaced) or Verb.START in self.begun_at
+
+    @property
     def leaves_migrated_data(self) -> bool:
         """Whether a halt leaves all the old replicas running on data that a job of the release may have changed."""
         if not self.jobs or self.replaced:
             return False
-        snapshot_covers_all_data = bool(self.stopped_at) and not self.uncovered
+        snapshot_covers_all_data = bool(self.stopped_at) and not self.gaps
         if not snapshot_covers_all_data:
             return True
         # The snapshot undoes the job, unless the snapshot is gone, or restoring it would lose later writes.

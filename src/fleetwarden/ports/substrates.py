@@ -198,8 +198,12 @@ class SnapshotKeeper(Protocol):
     def take_snapshot(self, service: Service, snapshot: str, /) -> None:
         """Begin a copy with this id, without stopping the service. The list shows when it is complete or has failed."""
 
-    def equals_snapshot(self, service: Service, snapshot: str, /) -> bool:
-        """Whether the live data is known to equal the copy. This takes a bounded time, and never raises."""
+    def harmless_changes(self, service: Service, snapshot: str, /) -> tuple[str, ...] | None:
+        """Compare the live data with a copy. This takes a bounded time, and never raises.
+
+        Return the places that differ, if those are only logs and caches without a database, or other writers' files.
+        Otherwise, or if that is unknown, return None.
+        """
 
     def snapshot_files(self, service: Service, snapshot: Snapshot, path: str, /) -> Listing:
         """List a folder of a copy, by its absolute path in the service. Raises NotFound."""

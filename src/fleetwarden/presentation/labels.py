@@ -41,7 +41,7 @@ UPDATE_OUTCOMES = {  # the words and the tone of each outcome of a recent update
     "alerting": ("not verified, alert fired", "warn"),
     "failed": ("failed", "bad"),
     "undone": ("failed, undone", "bad"),
-    "undone_in_part": ("failed, data not all restored", "bad"),
+    "undone_in_part": ("failed, went back", "bad"),
     "replaced": ("failed, then replaced", "bad"),
     "halted": ("halted", "warn"),
     "rolled_back": ("rolled back", "warn"),

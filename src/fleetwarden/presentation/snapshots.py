@@ -7,6 +7,7 @@ UNIQUE_WRITES = "may hold writes that exist nowhere else"
 _OCCASIONS = {
     "deploy": "before a deploy",
     "restore": "before a restore",
+    "rollback": "before a rollback",
     "request": "on request",
     "crash": "after a crash",
     "files": "from outside its volumes",
@@ -19,6 +20,23 @@ def taken_before(snapshot: Mapping[str, Any]) -> str:
 
 def left_out_of(snapshot: Mapping[str, Any]) -> list[str]:
     return [f"No copy of {path}: {reason}." for path, reason in snapshot["left_out"].items()]
+
+
+def next_update_of(protection: Mapping[str, Any]) -> list[str]:
+    """Say what the next update would do for each place, and which other services it would stop."""
+    lines = list(map(treatment_of, protection["places"])) or ["It has no volume, bind mount or database server."]
+    if companions := protection["companions"]:
+        lines.append(f"Also stopped for the copy: {', '.join(companions)}.")
+    return lines
+
+
+def treatment_of(place: Mapping[str, Any]) -> str:
+    name, why = place["name"][0].upper() + place["name"][1:], place["why"]
+    if place["treatment"] == "copied":
+        return f"{name} is copied{f', but {why}' if why else ''}."
+    asks = " The update waits for approval." if place["asks"] else ""
+    remedy = f" To change that, {place['remedy']}." if place["remedy"] else ""
+    return f"{name} gets no copy, since {why}.{asks}{remedy}"
 
 
 def time_of(snapshot: Mapping[str, Any]) -> str:

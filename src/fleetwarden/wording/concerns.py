@@ -77,6 +77,18 @@ ENTRIES: Mapping[str, Entry] = {
     ),
     Found.UPDATE_HELD: Entry("{image:version} is available, but held", "{why}[. To retry once that is fixed: {retry}]"),
     Found.NOT_UPDATED: Entry("{service} is not updated", "{why}"),
+    Found.UPDATES_WOULD_ASK: Entry("The updates of {service} wait for you", "{why}", help="data-without-a-copy"),
+    Found.ALL_PROTECTED: Entry(
+        "{protected} protected",
+        "Each update first copies the data that it can change[, except as you have chosen for {accepted:list}]",
+        joint=". ",
+    ),
+    Found.SOME_UNPROTECTED: Entry(
+        "{protected} protected. {asking} a word from you",
+        "{questions:sentences} Until you answer, each of these updates waits for approval",
+        help="data-without-a-copy",
+        joint=". ",
+    ),
     Found.CANNOT_POLL: Entry("{repository} cannot be checked for updates", "{why}"),
     # The plane
     Found.FILE_INVALID: Entry("{service} is invalid", "{problem}; {fallback}"),

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from fleetwarden.domain.failures import Failing, Halted, Note
-from fleetwarden.domain.releases.versions import DATA_STAYS, UNCOVERED_DATA
+from fleetwarden.domain.releases.versions import DATA_STAYS
 from fleetwarden.wording.entries import Entry
 
 _UNTOUCHED = "nothing was replaced, since "
@@ -44,6 +44,11 @@ ENTRIES: Mapping[str, Entry] = {
     Halted.JOB_HAS_FAILED: Entry("nothing was replaced, since its job {job} {state}", help="failed-job"),
     Halted.JOB_WAS_REMOVED: Entry(
         _UNTOUCHED + "its job {job} was removed, so its result is unknown", help="failed-job"
+    ),
+    Halted.FOUND_UNPROTECTED: Entry("it has found that {places} would get no copy, so it is planned again"),
+    Halted.SERVER_REJECTED_DATA: Entry(
+        "{server} has had another image since the snapshot, and did not start on the restored data, "
+        "so the newer data was put back: return {server} to its earlier image, and roll back again"
     ),
     Halted.SNAPSHOT_REFUSED: Entry(_UNTOUCHED + "{obstacle}", help="snapshot-not-possible"),
     Halted.WRITER_STARTED: Entry(_UNTOUCHED + "{writer} was started during the copy"),
@@ -97,7 +102,14 @@ ENTRIES: Mapping[str, Entry] = {
     ),
     Note.DATA_EQUALLED_SNAPSHOT: Entry("its data still equalled the snapshot {source}"),
     Note.DATA_UNCHANGED: Entry("its data was unchanged"),
-    Note.DATA_NOT_COVERED: Entry(UNCOVERED_DATA),
+    Note.DATA_NOT_COVERED: Entry("the data outside the snapshot, as in a database server, is not restored"),
+    Note.PLACES_STAY: Entry("{places} had no copy, since {why}, and stays as the release left it"),
+    Note.PLACES_NOT_COMPARED: Entry("{places} had no copy, since {why}, and may have changed"),
+    Note.PLACES_CHANGED: Entry("{places} had no copy, and may have changed since the update"),
+    Note.PLACES_SPARED: Entry(
+        "{places} has changed, and was left to its other writers, except for any databases; "
+        "the snapshot {source} has the earlier files (see fleetwarden snapshots export)"
+    ),
     Note.FIX_RUNS_ON_ITS_DATA: Entry(
         "the data is as the failed release left it; the snapshot {source} has the data from before"
     ),

@@ -22,7 +22,7 @@ from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.policy.approvers import describe_needed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause, Release
-from fleetwarden.domain.releases.versions import UNCOVERED_DATA
+from fleetwarden.domain.releases.rollback_decision import limits_of_restore
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.presentation.times import spelled
 from fleetwarden.wording.sentences import Speaker
@@ -324,7 +324,7 @@ def _restore_warning(copied: Release, zone: tzinfo) -> tuple[str, ...]:
     """Say what a restore of the snapshot from before this release does to the data."""
     taken = local_time(copied.stopped_at, zone)
     warning = (f"The data returns to {taken:%H:%M %Z on %Y-%m-%d}", "Later writes are kept in a separate copy")
-    return (*warning, UNCOVERED_DATA) if copied.uncovered else warning
+    return (*warning, *limits_of_restore(copied))
 
 
 # Reports

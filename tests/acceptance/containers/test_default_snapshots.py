@@ -117,10 +117,54 @@ def test_a_neighbour_holds_no_update_and_loses_no_write(world, rig, notes, tmp_p
     started = rig.started("other")
     notes.push(f"cd /; printf new | tee {' '.join(files)}; exit 3")
     assert (notes.ended("deploy"), rig.started("other")) == (["failed"], started)
-    assert [name for name in files if (tmp_path / name).read_text() == "old"] == ["stacks/own", "shared/own.db"]
+    assert [name for name in files if (tmp_path / name).read_text() == "old"] == [
+        "stacks/own",
+        "shared/own.db",
+        "logs/log",
+    ]
     listing = world.run("snapshots", "list", "shop-web").out
     assert ("/shared" in listing, "/stacks/other" in listing) == (True, True), listing
-    assert "had no copy" in str(world.ask("/actions"))
+    assert "was left to its other writers" in str(world.ask("/actions"))
+    assert exported(world, notes.copies()[-1]["id"], "/shared/page") == {"shared/page": "old"}
+    eventually(lambda: "failed, went back" in world.run("updates").out)
+
+
+def test_a_rollback_that_keeps_the_data_copies_it_first_also_to_a_newer_version(world, rig, notes):
+    notes.up(None, command=f"test ! -e /data/converted || rm /data/converted /data/db/rows; {SERVES}")
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    notes.push(f"{CONVERTS}; {SERVES}")
+    wait_for(lambda: world.ask("/watches?state=success")["items"], lambda: world.run("status").out)
+    newer = world.ask("/services/shop-web")["observed"]["version"]
+    for count, (words, rows) in enumerate(((["--keep-data"], "later"), ([newer], "latest")), 1):
+        notes.on_data(f"echo {rows} >/data/db/rows")
+        ran = world.run("rollback", "shop-web", *words, "--reason", "it is wrong")
+        for approval in world.ask("/approvals?state=pending")["items"]:
+            assert world.run("approvals", "grant", approval["id"]).code == 0
+        assert notes.ended("rollback", count) == ["succeeded"] * count, ran
+        assert exported(world, notes.copies()[0]["id"], "/data/db/rows") == {"data/db/rows": f"{rows}\n"}
+        eventually(lambda: not world.ask("/watches?state=running")["items"])
+
+
+@pytest.mark.deep
+def test_a_migration_that_compose_down_has_interrupted_keeps_its_copy_and_holds_the_next_update(world, rig, notes):
+    notes.up(None, command=SERVES, health={"start_period": "600s"})
+    notes.push("echo half >/data/db/rows; sleep 999")
+    eventually(lambda: notes.read("cat /data/db/rows") == "half")
+    compose = ("compose", "-p", "shop", "-f", str(notes.file))
+    rig.docker(*compose, "down", "--remove-orphans")
+    notes.ended("deploy")
+    rig.docker(*compose, "up", "-d", "--wait")
+    [copy] = notes.copies()
+    notes.push(SERVES, "3")
+    [asked] = wait_for(lambda: world.ask("/approvals?state=pending")["items"], lambda: world.run("updates").out)
+    assert f"snapshots restore shop-web {copy['id']}" in asked["reason"]
+    assert world.run("approvals", "grant", asked["id"]).code == 0
+    notes.ended("deploy", 2)
+    for count, version in enumerate("45", 3):
+        eventually(lambda: not world.ask("/watches?state=running")["items"])
+        notes.push(SERVES, version)
+        notes.ended("deploy", count)
+    assert exported(world, copy["id"], "/data/db/rows") == {"data/db/rows": "1\n2\n3\n"}
 
 
 def test_a_damaged_copy_is_refused_before_anything_stops(world, rig, notes):

@@ -69,6 +69,18 @@ class Shop:
         check(self.world)
         return self.ended("deploy", count)
 
+    def update_after_question(self, command):
+        """Agree to a release that fails, and return the question."""
+        self.images.push("shop", "latest", "2", command)
+        check(self.world)
+        [asked] = wait_for(
+            lambda: self.world.ask("/approvals?state=pending")["items"], lambda: self.world.run("updates").out
+        )
+        assert self.rig.version("shop-web-1") == "1"
+        assert self.world.run("approvals", "grant", asked["id"]).code == 0
+        wait_for(lambda: "failed, went back" in self.world.run("updates").out, lambda: self.world.run("updates").out)
+        return asked["reason"]
+
     def ended(self, kind, count=1):
         wait_for(lambda: len(finished(self.world, f"{kind}_service")) >= count, lambda: str(self.world.ask("/actions")))
         return finished(self.world, f"{kind}_service")
@@ -86,11 +98,12 @@ def shop(world, rig, registry, tmp_path):
 
 @pytest.mark.parametrize("worker", [pytest.param(False, marks=pytest.mark.deep), True])
 def test_a_failed_migration_of_its_own_database_is_undone_unasked(world, shop, worker):
-    shop.up(worker=worker)
+    shop.up(worker=worker, db={"ports": ["127.0.0.1::5432"]})
     assert shop.update(f"{MIGRATES}; exit 3", 1 + worker) == ["failed"] * (1 + worker)
     shop.assert_serves_every_row()
     assert world.ask("/approvals")["items"] == []
-    assert "is not restored" not in str(world.ask("/actions"))
+    assert "had no copy" not in str(world.ask("/actions"))
+    eventually(lambda: "failed, undone" in world.run("updates").out)
     assert [each for each in world.ask("/executions")["items"] if each["target"] == "shop-db"] == []
 
 
@@ -102,7 +115,7 @@ def test_a_pruned_job_is_known_to_use_the_database_that_it_depends_on(world, rig
     assert shop.update(SERVES) == ["failed"]
     shop.assert_serves_every_row()
     [deploy] = world.ask("/actions")["items"]
-    assert ("its job migrate" in deploy["detail"], "is not restored" in deploy["detail"]) == (True, False), deploy
+    assert ("its job migrate" in deploy["detail"], "had no copy" in deploy["detail"]) == (True, False), deploy
 
 
 @pytest.mark.deep
@@ -123,12 +136,11 @@ NEIGHBOUR = {"image": IMAGE, "volumes": OF_HOST, "depends_on": {}}
 CONNECTS = f"until {BIN}/psql -h $$(echo d)b -U shop -d postgres -c 'select pg_sleep(999)'; do sleep 0.3; done"
 CONNECTED = f"until {BIN}/psql -h $$(echo d)b -U shop -d postgres -c 'create table t()'; do sleep 1; done; sleep 999"
 SHARED = {
-    "a connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTS]}}, "is connected to it"),
-    "an earlier connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTED]}}, "has connected to it"),
+    "a connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTS]}}, "shop-other-1 uses it"),
+    "an earlier connection": ({"other": NEIGHBOUR | {"command": ["sh", "-c", CONNECTED]}}, "shop-other-1 uses it"),
     "a setting": ({"other": NEIGHBOUR | {"environment": {"URL": "postgres://shop@db/x"}}}, "shop-other-1 uses it"),
-    "a port": ({"db": {"ports": ["5432"]}}, "publishes a port"),
     "a second database": ({}, "several databases"),
-    "a rule": ({}, "the policy"),
+    "a rule": ({}, "a rule"),
 }
 
 
@@ -149,23 +161,64 @@ def test_a_database_with_a_sign_of_another_user_is_left_alone(world, rig, shop, 
         world.write("policy.yml", json.dumps({"version": 1, "defaults": {"tier": "auto"}, "rules": rules}))
         eventually(lambda: "forbidden" in world.run("policy", "explain", "stop_service", "shop-db").out)
     started = rig.started("shop-db-1")
-    assert shop.update(f"{SQL} 'insert into notes values (51)'; exit 3") == ["failed"]
+    assert words in shop.update_after_question(f"{SQL} 'insert into notes values (51)'; exit 3")
+    assert rig.started("shop-db-1") == started
     assert (rig.started("shop-db-1"), shop.sql("select max(text) from notes")) == (started, "51")
-    [deploy] = world.ask("/actions")["items"]
+    deploy = world.ask("/actions")["items"][0]
     assert (words in deploy["detail"], deploy["detail"].count("db had no copy")) == (True, 1), deploy["detail"]
 
 
 @pytest.mark.deep
 def test_an_old_version_that_no_longer_listens_is_not_called_up(world, rig, shop):
     waits = f"until {SQL} 'select text from notes'; do sleep 1; done; {SERVES}"
-    shop.up(
-        mounts=["/files"], db={"ports": ["5432"]}, old=f"{SQL} 'create table if not exists notes(text int)'; {waits}"
-    )
-    assert shop.update(f"{MIGRATES}; exit 3") == ["failed"]
+    old = f"{SQL} 'create table if not exists notes(text int)'; {waits}"
+    shop.up(mounts=["/files"], old=old, **SHARED["a setting"][0])
+    shop.update_after_question(f"{MIGRATES}; exit 3")
     wait_for(lambda: "2 failed, 0 of 1 ready" in world.run("status").out, lambda: world.run("status").out)
     assert [each["resolved_at"] for each in world.ask("/incidents")["items"]] == [None]
     shop.sql("alter table notes rename body to text")
     world.wait_until_up("shop-web")
+
+
+@pytest.mark.deep
+def test_a_database_that_other_hosts_can_reach_is_copied_and_restored_by_a_person(world, shop):
+    shop.up(db={"ports": ["5432"]})
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    shop.images.push("shop", "latest", "2", f"{MIGRATES}; exit 3")
+    check(world)
+    eventually(lambda: "snapshots restore" in str(world.ask("/incidents")))
+    assert shop.sql("select count(body) from notes") == "20"
+    copy = world.json("snapshots", "list", "shop-web")["items"][-1]
+    world.run("snapshots", "restore", "shop-web", copy["id"], "--reason", "it is damaged")
+    for approval in world.ask("/approvals?state=pending")["items"]:
+        assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert shop.ended("rollback") == ["succeeded"]
+    shop.assert_serves_every_row()
+
+
+@pytest.mark.deep
+def test_a_restore_that_a_newer_server_rejects_is_put_back(world, rig, shop):
+    database = shop.images.shop.replace("shop", "db")
+    shop.images.push("db", "latest", "1")
+    formats = "test $$VERSION = 1 || test -e /data/upgraded || exit 5"
+    shop.up(db={"image": database, "command": ["sh", "-c", f"{formats}; {SERVER}"]})
+    world.write("policy.yml", json.dumps(SELF_APPROVAL))
+    assert shop.update(f"{MIGRATES}; {SERVES}") == ["succeeded"]
+    wait_for(lambda: world.ask("/watches?state=success")["items"], lambda: world.run("status").out)
+    (shop.folder / "db/upgraded").touch()
+    shop.images.push("db", "latest", "2")
+    rig.docker(
+        "compose", "-p", "shop", "-f", str(shop.folder / "compose.yml"), "up", "-d", "--wait", "--pull=always", "db"
+    )
+    eventually(lambda: world.ask("/services/shop-db")["observed"]["ready"] == 1)
+    world.run("rollback", "shop-web", "--with-data", "--reason", "it is wrong")
+    [approval] = world.ask("/approvals?state=pending")["items"]
+    assert "db now has another image" in approval["reason"]
+    assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert shop.ended("rollback") == ["failed"]
+    eventually(lambda: rig.answers("shop-web-1"))
+    assert (shop.sql("select count(body) from notes"), rig.version("shop-web-1")) == ("20", "2")
+    assert "the newer data was put back" in str(world.ask("/actions"))
 
 
 @pytest.mark.deep

@@ -133,7 +133,7 @@ NOT_PULLED = replace(CRASHED, cause=FailureCause.NOT_PULLED)
         ([release("2", data=DataState.CHANGED, **FAILED), release("3", data=DataState.RESTORED, **FAILED)], True),
         ([release("2", data=DataState.RESTORED, **FAILED)], False),
         ([release("2", **FAILED), release("1", stopped_at=1, **BACK)], False),
-        ([release("2", **FAILED), release("1", stopped_at=1, uncovered=True, **BACK)], True),
+        ([release("2", **FAILED), release("1", stopped_at=1, unrestored="db had no copy", **BACK)], True),
         ([release("2", phase=Phase.ROLLED_BACK, failure=NOT_PULLED)], False),
         ([release("2", **FAILED), release("1", origin=Origin.ROLLBACK)], False),
     ],

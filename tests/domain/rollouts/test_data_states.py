@@ -32,6 +32,8 @@ ALONE, SERVED, RESTORES = Proceed(), Proceed(stopped=True, data=D.IN_USE), Proce
 REPLICA = Replica(id="web-1", old=Copy(life=Life.EXITED), creates=True)
 SHARED, OWN = Data(key="key"), Data(key="key", runs=dict.fromkeys(Task, Run()), timeout_s=60)
 
+TO_RESTORE = replace(OWN, task=Task.RESTORE)
+
 
 def turn(rollout, others=ALONE, data=SHARED, replica=REPLICA, *, now=1, prepared=True, forbidden=False):
     view = View(replicas=(replica,), data=data, prepared=prepared)
@@ -39,7 +41,7 @@ def turn(rollout, others=ALONE, data=SHARED, replica=REPLICA, *, now=1, prepared
 
 
 def ended(task, **how):
-    return replace(OWN, runs={**OWN.runs, task: Run(state=JobState.ENDED, **how)})
+    return replace(OWN, task=task, runs={**OWN.runs, task: Run(state=JobState.ENDED, **how)})
 
 
 def with_new(**copy):
@@ -61,7 +63,7 @@ TRANSITIONS = {
         D.RESUMED,
     ),
     "a replacement follows that start": (replace(COPIED, data=D.RESUMED), {"data": OWN}, D.IN_USE),
-    "a rollback begins its restore": (ROLLBACK, {"data": OWN}, D.RESTORING),
+    "a rollback begins its restore": (ROLLBACK, {"data": TO_RESTORE}, D.RESTORING),
     "the restore ends": (RESTORING, {"data": ended(Task.RESTORE)}, D.RESTORED),
     "the restore fails": (RESTORING, {"data": ended(Task.RESTORE, failure="full")}, D.RESTORING),
     "the snapshot is gone": (RESTORING, {"data": GONE}, D.NOT_RESTORED),
@@ -124,14 +126,14 @@ def test_a_rollback_cannot_be_aborted_once_another_member_restores():
 def test_a_restore_that_keeps_failing_stays_stalled_through_its_retries_until_a_person_accepts_the_data():
     failed, running = (
         ended(Task.RESTORE, failure="full"),
-        replace(OWN, runs={Task.RESTORE: Run(state=JobState.RUNNING)}),
+        replace(TO_RESTORE, runs={Task.RESTORE: Run(state=JobState.RUNNING)}),
     )
     rollout, stalls = replace(RESTORING, paths=("/data",), begun_at={Verb.RUN_TASK: 0}), []
     for now_s, data in ((1, failed), (20, failed), (21, running), (22, failed)):
         rollout, _ = turn(rollout, data=data, now=now_s * SECOND)
         stalls.append(rollout.wait.reason)
     assert (stalls, rollout.restore.retries) == ([WaitReason.RESTORE_FAILED] * 4, 1)
-    rollout, step = turn(stall_accepted(rollout, "a"), data=OWN)
+    rollout, step = turn(stall_accepted(rollout, "a"), data=TO_RESTORE)
     assert (rollout.data, step.verb) == (D.ACCEPTED, Verb.CREATE)
     assert rollout.evidence["unrestored"] == "its data may be empty or half restored"
 

@@ -55,13 +55,16 @@ def _window(story):
 
 
 def _rollout(story, shape):
-    """A shape with a snapshot declares nothing if the default takes it. Any other switches snapshots off."""
+    """A shape with a snapshot declares nothing if the default takes it, or if it names no folder.
+
+    Any other switches snapshots off.
+    """
     rollout = dict(shape.rollout)
     if "snapshot" not in rollout:
         return rollout | ({"snapshot": "off"} if story.platform == COMPOSE and shape.volume else {})
     members = [story.shape(name) for name in story.application(shape.name)]
     keeps_serving = any(each.replicas > 1 or each.autoscaled or "order" in dict(each.rollout) for each in members)
-    if not (keeps_serving or shape.declares_paths):
+    if not (rollout["snapshot"] and (keeps_serving or shape.declares_paths)):
         del rollout["snapshot"]
     return rollout
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from fleetwarden.adapters.substrates.docker.client import helper_containers
-from tests.histories.guarantees.test_quiet import WEB, release, running
+from tests.histories.guarantees.test_quiet import WEB, approve, release, running
 
 
 def test_a_deploy_offers_no_copy_from_before_another_services_failed_release(monkeypatch):
@@ -15,6 +15,8 @@ def test_a_deploy_offers_no_copy_from_before_another_services_failed_release(mon
         world.wait(250)
         for number in (3, 4, 5):  # the first is a fix, which starts on the data as the failed release left it
             release(world, "good", number=number)
+            if number == 3:
+                approve(world)
             world.wait(900)
         _latest, ordinary, _before_failure = (each["id"] for each in world.get("/services/web/snapshots")["items"])
         jobs.clear()

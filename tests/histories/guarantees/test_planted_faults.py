@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from fleetwarden.adapters.substrates.docker import side_effects
 from fleetwarden.adapters.substrates.docker.actions import container_actions
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
-from fleetwarden.adapters.substrates.docker.data import coverage
 from fleetwarden.adapters.substrates.docker.observation import (
     bind_sources,
     checks,
@@ -27,6 +26,7 @@ from fleetwarden.controllers.reconciler import backoff, controller
 from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
 from fleetwarden.domain.incidents import advice, lifecycle, notifying, remedies, situation, states, summary
+from fleetwarden.domain.protection import names
 from fleetwarden.domain.releases import turns
 from fleetwarden.domain.releases.history import History
 from fleetwarden.domain.rollouts import views
@@ -133,7 +133,7 @@ def the_output_of_a_failed_release_is_not_read(patch):
 
 
 def a_file_names_no_database_server(patch):
-    patch(coverage, "_INDIRECT", re.compile("$^"))
+    patch(names, "_FILE_VARIABLE", re.compile("$^"))
 
 
 def a_restore_leaves_a_member_whose_fix_waits(patch):

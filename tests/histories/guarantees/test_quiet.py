@@ -21,7 +21,8 @@ THREE = tuple(replace(WEB, name=name) for name in ("web", "queue", "worker"))
 def running(*shapes, story=None, phone=(), **policy):
     with SimulatedWorld(story or Story(COMPOSE, shapes, (), **policy)) as world:
         world.phone_options.update(phone)
-        yield world.start()
+        world.start().phone.clear()  # of the first message, which says what is protected
+        yield world
         assert [each["exception"] for each in world.logs if "exception" in each] == []
 
 
@@ -38,6 +39,13 @@ def during(world, kind, *names):
     yield
     for event in events:
         world.end(event)
+
+
+def approve(world):
+    """Let a fix start on data that has not been restored."""
+    world.wait(120)
+    [fix] = [each for each in world.get("/approvals?state=pending")["items"] if each["kind"] == "deploy_service"]
+    assert world.command("approvals", "grant", fix["id"], "--reason", "a story")[0] == 0
 
 
 def heard(world, seconds=900):
@@ -100,6 +108,7 @@ def test_a_fix_that_overtakes_a_restore_says_that_the_data_was_not_restored():
         release(world, "late")
         heard(world, 250)
         release(world, "good", number=3)
+        approve(world)
         [resolve] = [
             index for index, (_, title) in enumerate(heard(world)) if "is up on 3.0, after 2.0 failed" in title
         ]
@@ -142,7 +151,7 @@ def test_a_target_without_output_gets_none():
 
 
 def test_a_restore_is_one_page_that_says_what_happens_to_the_data_and_one_resolve():
-    with running(story=application(snapshot=True)) as world:
+    with running(replace(WEB, volume=True, rollout=(("snapshot", ()),))) as world:
         release(world, "late")
         [(priority, title)] = heard(world, 250)  # before its crashes become an outage, which pages again
         assert (priority, title.endswith("2.0 failed. Go back to 1.0?")) == ("high", True)

@@ -176,7 +176,7 @@ def test_a_failed_update_offers_to_pin_the_running_version(fleet):
     fleet.push("2", broken=True)
     fleet.run(24)
     shown = signed_in(fleet, "admin").open("/updates")
-    assert ("To stay on first, pin" in shown, "first → 2 Failed, undone" in shown) == (True, True), shown
+    assert ("To stay on first, pin" in shown, "first → 2 Failed, went back" in shown) == (True, True), shown
 
 
 def test_a_page_states_the_reason_for_an_approval_once(fleet, monkeypatch):

@@ -3,7 +3,8 @@
 The voter is always the token's owner, never a name in the request. A vote without an explicit decision is refused.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
+from itertools import chain
 from typing import cast
 
 from fleetwarden.app import serializers
@@ -15,6 +16,8 @@ from fleetwarden.domain.actions import ActionApproval
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.oidc import SIGN_IN_PREFIX
+from fleetwarden.domain.protection.record import names_of
+from fleetwarden.domain.releases.versions import UNPROTECTED
 from fleetwarden.ports.stores import Store
 
 REASON_MAX = 2000
@@ -27,7 +30,10 @@ class NotExecuted(Conflict):
 
 
 class ApprovalOperations:
-    """`before_grant` withdraws votes that must no longer count. `person_named` maps a recorded name to its person."""
+    """`before_grant` withdraws votes that must no longer count. `person_named` maps a recorded name to its person.
+
+    `store_answers` is that of `ProtectionOperations`.
+    """
 
     def __init__(
         self,
@@ -35,7 +41,10 @@ class ApprovalOperations:
         store: Store,
         before_grant: Callable[[], None] = lambda: None,
         person_named: Callable[[str], str] = str,
+        *,
+        store_answers: Callable[[Caller, Mapping[str, Sequence[str]]], None],
     ) -> None:
+        self._store_answers = store_answers
         self._person_named = person_named
         self._before_grant = before_grant
         self._store = store
@@ -53,6 +62,23 @@ class ApprovalOperations:
             return self._answer(caller, job_id, decision, reason)
         with journaling_refusals(self._store, caller, approval.request.target, f"vote on {approval.id}"):
             return self._answer(caller, job_id, decision, reason)
+
+    def grant_always(self, caller: Caller, job_id: str, *, reason: object) -> core.Answered:
+        """Grant an update, and let later ones go ahead without a copy of the places that it names.
+
+        Only the vote that completes the approval stores that answer. Raises like `answer`.
+        """
+        answered = self.answer(caller, job_id, decision="approved", reason=reason)
+        places = self._approvals.show(parse_id("A", job_id)).request.evidence.facts.get(UNPROTECTED)
+        if not places:
+            more = "It names no data without a copy, so there is nothing to remember"
+        elif answered["outcome"] != "granted":
+            more = 'Only the last vote can answer "always"'
+        else:
+            self._store_answers(caller, places)
+            more = f"Later updates will not ask about {names_of(dict.fromkeys(chain(*places.values())))}"
+        answered["message"] += f". {more}"
+        return answered
 
     def _answer(self, caller: Caller, job_id: str, decision: object, reason: object) -> core.Answered:
         require_somewhere(caller, Role.APPROVER)

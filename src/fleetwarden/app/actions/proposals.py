@@ -58,7 +58,7 @@ from fleetwarden.domain.releases.restoring import why_futile
 from fleetwarden.domain.releases.revisions import AS_BEFORE
 from fleetwarden.domain.releases.rollback import Escalate, Restorable, Target, as_observed, checked, stable
 from fleetwarden.domain.releases.rollback_decision import writes_at_stake
-from fleetwarden.domain.releases.versions import DATA, RUN_JOB_BY_HAND, SNAPSHOT, DataChoice
+from fleetwarden.domain.releases.versions import COPY, DATA, RUN_JOB_BY_HAND, SNAPSHOT, DataChoice
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.updates.sets import may_be_job, updates_with
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -501,10 +501,13 @@ def _names_revision(params: Mapping[str, JsonValue]) -> bool:
 
 def _choice(kind: str, params: Mapping[str, JsonValue]) -> DataChoice | None:
     """Return what a person wants a rollback to do with the data. Raises Misconfigured."""
-    if kind != Kind.ROLLBACK or DATA not in params:
+    if kind != Kind.ROLLBACK or not params.keys() & {DATA, COPY}:
         return None
+    params = {DATA: DataChoice.RESTORE if SNAPSHOT in params else DataChoice.KEEP, **params}
     if params[DATA] not in tuple(DataChoice) or (params[DATA] == DataChoice.KEEP and SNAPSHOT in params):
         raise Misconfigured(f"invalid {DATA}: {params[DATA]!r}; expected restore, or keep without a snapshot")
+    if params[DATA] == DataChoice.RESTORE and COPY in params:
+        raise Misconfigured(f"invalid params: a restore always copies the data that it replaces; leave out {COPY}")
     return DataChoice(str(params[DATA]))
 
 
@@ -554,7 +557,7 @@ def _as_restore(
     copied = _copy_to_restore(tx, history, seen, choice)
     if current is None or copied is None or copied.snapshot != request.params.get(SNAPSHOT, ""):
         return request
-    why = writes_at_stake(copied, seen.observed_at)
+    why = writes_at_stake(copied, seen)
     if (released := reported(tx, current.application)) is not None:
         if released.skips_snapshot(service.name) and not copied.snapshot:
             return _without_restore(request, released, choice)

@@ -19,7 +19,9 @@ from fleetwarden.app.rollouts.operations import QuarantineOperations
 from fleetwarden.app.rollouts.progress import RolloutProgress
 from fleetwarden.app.rollouts.setup import Rollouts
 from fleetwarden.app.rollouts.snapshots import SnapshotOperations
+from fleetwarden.app.updates.protection import ProtectionOperations
 from fleetwarden.app.updates.setup import Updates
+from fleetwarden.controllers.updates.controller import CADENCE as UPDATES
 from fleetwarden.domain.fleet import Fleet
 
 
@@ -34,7 +36,8 @@ class Components:
         rules = CommandGate(parts.store, parts.configuration)
         self.storms = CircuitBreakerOperations(parts.store, fleet, rules)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes, rules)
-        self.snapshots = SnapshotOperations(fleet, parts.snapshot_keeper, rules)
+        self.protection = ProtectionOperations(parts.store, parts.sightings, rules, parts.wakes.waker(UPDATES))
+        self.snapshots = SnapshotOperations(fleet, parts.snapshot_keeper, rules, self.protection)
         self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules, parts.configuration)
         self.rollout_progress = RolloutProgress(
             parts.store, parts.configuration, parts.sightings, parts.reconciler.standing

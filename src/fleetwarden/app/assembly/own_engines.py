@@ -25,9 +25,9 @@ class OwnEngines:
     def snapshot_keeper(self, service: Service) -> SnapshotKeeper | None:
         return self._substrates.snapshot_keeper(service) if self._is_here(service) else None
 
-    def equals_snapshot(self, service: Service, snapshot: str) -> bool:
+    def harmless_changes(self, service: Service, snapshot: str) -> tuple[str, ...] | None:
         keeper = self.snapshot_keeper(service)
-        return keeper is not None and keeper.equals_snapshot(service, snapshot)
+        return None if keeper is None else keeper.harmless_changes(service, snapshot)
 
     def probe_ports(self, service: Service) -> bool:
         return self._is_here(service) and self._substrates.probe_ports(service)

@@ -1,9 +1,11 @@
-"""`doctor` shows the space that copies of data take, and names those that stay until a person removes them."""
+"""`doctor` shows what updates would copy, the space that copies take, and those that only a person removes."""
 
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.rollouts.snapshots import SnapshotOperations
-from fleetwarden.presentation.snapshots import UNIQUE_WRITES, in_units, size_of, time_of
+from fleetwarden.app.updates.protection import ProtectionOperations
+from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.presentation.snapshots import UNIQUE_WRITES, in_units, next_update_of, size_of, time_of
 
 
 def examine_snapshots(snapshots: SnapshotOperations, caller: Caller) -> list[Finding]:
@@ -19,4 +21,16 @@ def examine_snapshots(snapshots: SnapshotOperations, caller: Caller) -> list[Fin
     if sizes:
         told = f"{len(sizes)} {'snapshot takes' if len(sizes) == 1 else 'snapshots take'} about {in_units(sum(sizes))}"
         found.append(Finding(check="snapshots", level="ok", told=told))
+    return found
+
+
+def examine_protection(protection: ProtectionOperations, caller: Caller) -> list[Finding]:
+    """Return one finding for each service with data that follows a registry."""
+    found = []
+    for name, record in protection.of_followers(caller).items():
+        asks = any(each["asks"] for each in record["places"])
+        hint = f"to update it without that copy, run {command_of(Verb.ACCEPT_UNPROTECTED, name)}" if asks else ""
+        if record["places"]:
+            told = f"{name}, at its next update: {' '.join(next_update_of(record))}".removesuffix(".")
+            found.append(Finding(check="protection", level="warning" if asks else "ok", told=told, hint=hint))
     return found

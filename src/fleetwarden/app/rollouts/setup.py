@@ -31,7 +31,7 @@ class Rollouts(Component):
             acting=parts.acting,
             refusal=parts.refusal,
             captures=parts.captures,
-            equals_snapshot=parts.equals_snapshot,
+            harmless_changes=parts.harmless_changes,
         )
         intents = IntentWriter(
             parts.store,

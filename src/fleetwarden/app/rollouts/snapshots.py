@@ -7,6 +7,7 @@ from contextlib import suppress
 from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Forbidden, Role, require
 from fleetwarden.app.responses import snapshots as responses
+from fleetwarden.app.updates.protection import ProtectionOperations
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Conflict, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Fleet, Mode, Service
@@ -14,7 +15,7 @@ from fleetwarden.domain.identifiers import digest, rfc3339
 from fleetwarden.domain.policy.commands import mode_refusal, removal_command
 from fleetwarden.domain.releases.versions import SNAPSHOT
 from fleetwarden.domain.rollout_state import Task
-from fleetwarden.domain.rollouts.snapshots import LEFT_OUT, Snapshot, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import Snapshot, snapshot_id
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.substrates import SnapshotKeeper
 
@@ -23,15 +24,22 @@ class SnapshotOperations:
     """Raises Forbidden, Refused, NotFound, Conflict, or Retryable if the engine fails."""
 
     def __init__(
-        self, fleet: Callable[[], Fleet], keeper_of: Callable[[Service], SnapshotKeeper | None], rules: CommandGate
+        self,
+        fleet: Callable[[], Fleet],
+        keeper_of: Callable[[Service], SnapshotKeeper | None],
+        rules: CommandGate,
+        protection: ProtectionOperations,
     ) -> None:
-        self._fleet, self._keeper_of, self._rules = fleet, keeper_of, rules
+        self._fleet, self._keeper_of, self._rules, self._protection = fleet, keeper_of, rules, protection
 
     def list(self, caller: Caller, name: str) -> responses.Snapshots:
         service = self._service(caller, name, Role.VIEWER)
+        items = self._items(service)
+        return {"service": name, "items": [*items], "next_update": self._protection.of(service, fresh=True)}
+
+    def _items(self, service: Service) -> Sequence[responses.Snapshot]:
         is_container = service.capabilities.stepped and service.capabilities.adopts
-        stored = self._keeper(service).snapshots(service) if is_container else ()
-        return {"service": name, "items": [_item(each) for each in stored]}
+        return [_item(each) for each in (self._keeper(service).snapshots(service) if is_container else ())]
 
     def keeps(self, name: str) -> bool:
         """Whether this plane can keep copies of the service's data."""
@@ -44,7 +52,7 @@ class SnapshotOperations:
         for name in names or services:
             if name in services and services[name].capabilities.adopts:
                 with suppress(Conflict, Forbidden, Retryable):
-                    found[name] = self.list(caller, name)["items"]
+                    found[name] = self._items(self._service(caller, name, Role.VIEWER))
         return found
 
     def remove(self, caller: Caller, name: str, snapshot: str) -> responses.Snapshots:
@@ -168,6 +176,6 @@ def _item(snapshot: Snapshot) -> responses.Snapshot:
         "complete": snapshot.complete,
         "unique_writes": snapshot.unique_writes,
         "occasion": snapshot.occasion.value,
-        "left_out": {path: LEFT_OUT.get(reason, reason) for path, reason in snapshot.left_out.items()},
+        "left_out": snapshot.without_copy,
         "failure": snapshot.failure,
     }

@@ -54,7 +54,7 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.rollback import Target, stable
-from fleetwarden.domain.releases.versions import SUPERSEDED
+from fleetwarden.domain.releases.versions import ROLLOUTS, SUPERSEDED
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
 from fleetwarden.domain.rollouts.decisions import halted
@@ -197,7 +197,7 @@ def _fence(
     releases.action_began(tx, started)
     application_turns.action_began(tx, started)
     if plan.stepped:
-        copies = request.kind == Kind.DEPLOY and candidate.service.capabilities.adopts
+        copies = request.kind in ROLLOUTS and candidate.service.capabilities.adopts
         spared = needed_snapshots(tx, request) if copies else ()
         rollout = steps.begun(request, returns=_returns(tx, request, candidate.service), spared=spared)
         started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))

@@ -21,7 +21,7 @@ from fleetwarden.controllers.execution.rollout_evidence import Evidence, Rollout
 from fleetwarden.controllers.execution.rollout_policy import forbids_rollback, is_forbidden, under_policy
 from fleetwarden.controllers.execution.settlement import end_rollout
 from fleetwarden.controllers.runtime.wakeups import Wakeups
-from fleetwarden.controllers.state import concerns
+from fleetwarden.controllers.state import concerns, consents
 from fleetwarden.controllers.state.application_reports import turn_of
 from fleetwarden.controllers.state.application_turns import take_turns
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
@@ -280,9 +280,9 @@ class RolloutController:
         if tx.outbox.open_of(name) is not None or call_may_take_effect or ended_since_view:
             return None
         if stored.stage is Stage.PULL and stored.halt is None:
-            databases = off_limits(context, record.request, turn.view.databases)
-            if databases != stored.off_limits:  # the view does not reflect that yet
-                return replace(stored, off_limits=databases, wait=wait_for(WaitReason.DATABASE, "be examined"))
+            forbidden = off_limits(context, record.request, turn.view.companions)
+            if forbidden != stored.off_limits:  # the view does not reflect that yet
+                return replace(stored, off_limits=forbidden, wait=wait_for(WaitReason.DATABASE, "be examined"))
         before_policy = turn.evidence.judge(_excusing_restart(stored, record, last_called))
         application = turn_of(tx, record.request)
         rollout, held, unapproved = under_policy(context, record, before_policy, application)
@@ -293,6 +293,7 @@ class RolloutController:
             outage=turn.evidence.outage,
             occupied=_occupied(tx, record, turn),
             unapproved=unapproved,
+            accepted=None if stored.replacing else consents.for_rollout(tx, record.request),
             forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
             revert_needs_approval=_revert_needs_approval(context, record, rollout, turn.evidence),
             application=application,
@@ -431,7 +432,7 @@ def _selects_other_workload(record: OutboxRecord, service: Service) -> bool:
 def _occupied(tx: Tx, record: OutboxRecord, turn: _Turn) -> str:
     """Describe the action for which the rollout has to wait, since one of the two stops the other's workload."""
     assert record.rollout is not None
-    companions = record.rollout.reserved or tuple(turn.view.databases)
+    companions = record.rollout.reserved or turn.view.stopping
     if not turn.service.capabilities.adopts or (has_begun(record.rollout) and not companions):
         return ""
     other = occupying(record, companions, tx.outbox.in_state(OutboxState.RUNNING))

@@ -152,7 +152,7 @@ class StoredRecords:
     def is_undone(self, service: str, release: int) -> bool:
         history = self._tx.releases.of(service)
         results = {each.number: result for _, each, result in recent_deploys([history], len(history.releases))}
-        return results.get(release) in (Result.ROLLED_BACK, Result.UNDONE, Result.UNDONE_IN_PART, Result.REPLACED)
+        return results.get(release) in (Result.ROLLED_BACK, Result.UNDONE, Result.WENT_BACK, Result.REPLACED)
 
     def obstacle_of(self, approval: ActionApproval) -> str:
         """Return why an approval is required, unless the rule's tier is the only cause."""

@@ -2,6 +2,7 @@
 
 from fleetwarden.controllers.state.application_reports import parts_of
 from fleetwarden.domain.actions import ActionRequest
+from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import History, Release
 from fleetwarden.ports.stores import Tx
@@ -10,8 +11,8 @@ from fleetwarden.ports.stores import Tx
 def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
     """Return the service's snapshots that a member still needs to return to its last good release.
 
-    The snapshot before a failed release that a fix has replaced stays too. Nothing has restored it, so it may be the
-    only copy of what that release has damaged.
+    The snapshot before a failed release that a fix has replaced stays too, as does that of a rollout which has ended
+    without its restore. Nothing has restored those, so each may be the only copy of what its release has damaged.
     """
     application = application_of(request)
     histories = tx.releases.these([request.target] if application is None else list(application.names))
@@ -22,7 +23,8 @@ def needed_snapshots(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
         if copied is not None and not copied.is_good:
             marks.add(copied.application or copied.snapshot)
         overtaken = (each for each in history.releases if each.has_failed and history.was_overtaken(each))
-        marks.update(each.application or each.snapshot for each in overtaken)
+        unrestored = (each for each in history.releases if each.data is DataState.CHANGED and each.snapshot)
+        marks.update(each.application or each.snapshot for each in (*overtaken, *unrestored))
     own = histories[request.target].releases if request.target in histories else ()
     return tuple(each.snapshot for each in own if each.snapshot and (each.application or each.snapshot) in marks)
 

@@ -15,12 +15,13 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.readiness import Readiness
-from fleetwarden.controllers.state import update_holds
+from fleetwarden.controllers.state import consents, update_holds
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.updates.concerns import close_all, report_repository, report_update
 from fleetwarden.controllers.updates.planner import UpdatePlanner
 from fleetwarden.controllers.updates.poller import RepositoryPoller
+from fleetwarden.controllers.updates.protection_report import ProtectionReport
 from fleetwarden.controllers.updates.reading import OfferReader
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
 from fleetwarden.domain.errors import NotFound, Refused, Retryable
@@ -91,6 +92,7 @@ class UpdateController:
         self._readiness, self._refusal, self._acting = readiness, refusal, acting
         self._first_host = first_host
         self._refused: dict[str, _Refusal] = {}  # by service
+        self._protection = ProtectionReport(store)
         self._idle = False  # nothing follows a registry, and nothing is stored
 
     def run(self, fence: LeaseFence) -> int:
@@ -99,7 +101,7 @@ class UpdateController:
         names, unfollowed = files.fleet.index.followers, files.fleet.index.unfollowed
         if files.fleet.error or (self._idle and not (names or unfollowed)):
             return 0
-        now, fleet, before, repositories, requested_at, failed = self._store.read(
+        now, fleet, before, repositories, requested_at, failed, answered_at = self._store.read(
             lambda tx: (
                 tx.now(),
                 effective_configuration(tx, files, names).fleet,
@@ -107,6 +109,7 @@ class UpdateController:
                 dict(tx.updates.repositories()),
                 int(tx.facts.get(REQUESTED_AT) or 0),
                 quarantined_digests(tx),
+                tx.facts.get(consents.CHANGED_AT),
             )
         )
         self._idle = not (names or unfollowed or before or repositories)
@@ -119,6 +122,7 @@ class UpdateController:
             name: _of_mislabelled(files.fleet.services[name], track, self._observations.last_of(name))
             for name, track in unfollowed.items()
         }
+        self._protection.update(_followers(found), files.fleet.services, (answered_at, before), fence)
         by_repository: dict[str, list[Follower]] = defaultdict(list)
         for follower in _followers(found):
             by_repository[follower.reference.repository].append(follower)

@@ -24,7 +24,7 @@ from fleetwarden.domain.updates.grouping import ApplicationUpdate, Permission, g
 from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.plan import TIMED, Begin, contenders, plan
-from fleetwarden.domain.updates.requests import completed, requiring_approval
+from fleetwarden.domain.updates.requests import asking_for_gaps, completed, requiring_approval
 
 _Refusal = Block | tuple[UpdateState, str]
 
@@ -78,7 +78,7 @@ class UpdatePlanner:
 
         groups = grouped(self.offers, (), stays_behind, self.new_key)
         application = next((each for each in groups if name in each.names), ApplicationUpdate(members=(own,)))
-        request = self._first_request(application)
+        request = self._first_request(application, is_automatic=False)
         offered = self.offers.candidates.values()
         behind = [each.name for each in offered if each.name not in application.names and _belongs_to(each, own)]
         if behind:
@@ -109,8 +109,11 @@ class UpdatePlanner:
     def _request(self, member: Candidate, application: ApplicationUpdate) -> ActionRequest:
         return completed(self.request_of(member.follower, member.update), member, application, self.offers)
 
-    def _first_request(self, application: ApplicationUpdate) -> ActionRequest:
+    def _first_request(self, application: ApplicationUpdate, *, is_automatic: bool = True) -> ActionRequest:
+        """A person who begins an update is not asked about places without a copy, which its preview names."""
         request = self._request(application.members[0], application)
+        if is_automatic:
+            request = asking_for_gaps(request, application)
         return request if application.release is None else with_application(request, application.release)
 
     def _permission(self, application: ApplicationUpdate) -> Permission:

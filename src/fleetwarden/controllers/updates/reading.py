@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from fleetwarden.controllers.state import consents
 from fleetwarden.controllers.state.application_reports import parts_of, record_of, reported
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
 from fleetwarden.controllers.state.update_holds import hold_of_quarantine
@@ -22,6 +23,7 @@ from fleetwarden.domain.updates.candidates import Follower, compared, same_image
 from fleetwarden.domain.updates.grouping import ApplicationUpdate
 from fleetwarden.domain.updates.model import Repository, Update, UpdateState
 from fleetwarden.domain.updates.offers import Candidate, FirstHost, Offers
+from fleetwarden.domain.updates.unprotected import expected
 from fleetwarden.domain.watches.watch import Quarantine
 from fleetwarden.ports.stores import Tx
 
@@ -133,8 +135,11 @@ class OfferReader:
             if name in digests:
                 awaited = "" if member.is_offered else self._awaited(history)
                 attempt = attempt_of(member.follower, digests[name], history, change, approvals, awaited)
+            record = expected(member.follower.observed, history, self._fleet.services) or member.protection
             found[name] = replace(
                 member,
+                protection=record,
+                accepted=consents.always(tx, name) if record.gaps or record.paths else (),
                 history=history,
                 attempt=attempt,
                 change=change,

@@ -24,6 +24,7 @@ from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.databases import all_dependencies, database_is_healthy
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.protection.record import names_of
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import PlannedAction
 from fleetwarden.domain.releases.applications import with_application
@@ -42,7 +43,7 @@ from fleetwarden.domain.releases.rollback_decision import (
     decide,
     find_target,
 )
-from fleetwarden.domain.releases.versions import DATA_STAYS
+from fleetwarden.domain.releases.versions import COMPARED, DATA_STAYS
 from fleetwarden.domain.sentences import listed, prose
 from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -55,7 +56,7 @@ class RollbackFollowUp:
     """Proposes rollbacks.
 
     `acting` lists the substrates with actuation enabled; on the others, proposals are simulated. `refusal` returns why
-    no actuator could ever execute a request, or None. `equals_snapshot` compares a service's data with a snapshot.
+    no actuator could ever execute a request, or None. `harmless_changes` is that of `SnapshotKeeper`.
     """
 
     def __init__(
@@ -68,7 +69,7 @@ class RollbackFollowUp:
         acting: frozenset[str],
         refusal: Refusal,
         captures: CaptureCollector | None = None,
-        equals_snapshot: Callable[[Service, str], bool] = lambda *_: False,
+        harmless_changes: Callable[[Service, str], tuple[str, ...] | None] = lambda *_: None,
     ) -> None:
         self._store = store
         self._configuration = configuration
@@ -76,7 +77,7 @@ class RollbackFollowUp:
         self._gate = gate
         self._acting = acting
         self._refusal = refusal
-        self._equals_snapshot = equals_snapshot
+        self._harmless_changes = harmless_changes
         self._captures = captures or CaptureCollector({})
 
     def step(self, failed: FailedWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
@@ -112,13 +113,13 @@ class RollbackFollowUp:
         database_healthy = (database_error or output is None) and self._database_is_healthy(service)
         snapshot = self._store.read(lambda tx: tx.releases.of(service.name).copied_before(release).snapshot)
         is_compared = bool(snapshot) and release.runs and not release.application
-        is_unchanged = is_compared and self._equals_snapshot(service, snapshot)
+        harmless_changes = self._harmless_changes(service, snapshot) if is_compared else None
 
         def read(tx: Tx) -> Facts:
             facts = replace(
                 rollback_facts(tx, tx.releases.of(service.name), release, service, seen),
                 may_hold_data=has_data,
-                equals_snapshot=is_unchanged,
+                harmless_changes=harmless_changes,
                 database_error=database_error,
                 output_unread=output is None,
                 database_healthy=database_healthy,
@@ -154,9 +155,11 @@ class RollbackFollowUp:
         need = PlannedAction(kind=Kind.ROLLBACK, params=facts.params_for(target), reason=_reason(watch, facts, target))
         source = Source.DEPLOY_WATCH
         request = request_for(need, service, seen, key=rollback.key, source=source, by=source, acting=self._acting)
-        if facts.members.application is None:
-            return request
-        return with_impact(with_application(request, facts.members.application), service, seen)
+        if facts.harmless_changes is not None:
+            request = request.with_fact(COMPARED, list(facts.harmless_changes))
+        if facts.members.application is not None:
+            request = with_application(request, facts.members.application)
+        return with_impact(request, service, seen)
 
     def _propose(self, failed: FailedWatch, facts: Facts, decision: RollBack, fence: LeaseFence) -> Step:
         """Send the rollback to the gate, unless no actuator can execute it or a freeze has to end first."""
@@ -197,6 +200,8 @@ def _reason(watch: DeployWatch, facts: Facts, target: Target) -> str:
 
 def data_caveat(facts: Facts) -> str:
     """Return the warning that the rollback leaves the data as it is, or ""."""
+    if facts.harmless_changes and facts.data is not DataEffect.KEEPS:
+        return f"only {names_of(facts.harmless_changes)} has changed since its snapshot, and stays as it is"
     return DATA_STAYS if facts.data is DataEffect.KEEPS or leaves_data(facts.service, facts.seen) else ""
 
 

@@ -178,16 +178,16 @@ def _outside_cause(fault: Fault, situation: Situation) -> Advice | None:
 
 def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
     """Advise testing an old revision that runs on migrated data, since its health check may not read that data."""
-    name, release = fault.service, situation.release
+    name, release = fault.service, situation.rollback or situation.release
     if release is None or not (situation.is_idle and situation.is_on_migrated_data):
         return None
     deploy_id = show_id("X", release.action_seq) if release.action_seq else ""
     steps = [remedies.try_it(name, deploy_id, situation.backup_at), remedies.confirm(name)]
     has_quarantine = bool(situation.service.aside)
-    if has_quarantine:
+    if has_quarantine and not release.is_rollback:
         steps.append(remedies.clear_quarantine(name, release.revision.version))
-    took_snapshot = bool(release.stopped_at)  # `unrestored` then says what the restore has left undone
-    state_of_data = release.unrestored if took_snapshot else ""
+    names_places = release.stopped_at or release.gaps  # otherwise `unrestored` only repeats the incident's title
+    state_of_data = release.unrestored if names_places else ""
     caution = "Its health check may pass although it does not work" if situation.seen.ready else ""
     text = prose(caution, state_of_data)
     return _person(text, *steps, remedies.inspect(name))

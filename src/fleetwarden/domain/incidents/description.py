@@ -260,8 +260,11 @@ def _aftermath(situation: Situation) -> str:
 
 def _doubtful_data(situation: Situation) -> str:
     """Return the words for data that may not fit the earlier revision."""
-    by_job = situation.release is not None and situation.release.migrated
-    return "data that its job may have changed" if by_job else "data whose restore is unfinished"
+    release = situation.rollback or situation.release
+    if situation.release is not None and situation.release.migrated:
+        return "data that its job may have changed"
+    is_unfinished = release is not None and bool(release.stopped_at) and not release.gaps
+    return "data whose restore is unfinished" if is_unfinished else "data that the release may have changed"
 
 
 def _failed_name(fault: Fault, situation: Situation) -> str:

@@ -232,10 +232,9 @@ class Situation(Record):
         data.
         """
         rollback = self.rollback
-        if rollback is None:
+        if rollback is None or self.is_on_migrated_data:
             return ""
-        involves_snapshot = bool(rollback.stopped_at)
-        if involves_snapshot or leaves_volume(self.service, self.seen):  # the missing part is data
+        if rollback.stopped_at or leaves_volume(self.service, self.seen):  # the missing part is data
             return rollback.unrestored
         if self.service.capabilities.stepped:  # the rollback itself has seen each replica start
             return ""
@@ -256,13 +255,13 @@ class Situation(Record):
 
     @property
     def is_on_migrated_data(self) -> bool:
-        """Whether a failed deploy has left the old revision on data that a job or an unfinished restore has changed.
+        """Whether the old revision runs on data that a failed release, its job or an unfinished restore has changed.
 
         The service may then be broken although its health check passes.
         """
-        if self.release is None or not self.release.unrestored:
-            return False
-        if self.is_superseded or self.rollback is not None:
+        if self.rollback is not None:
+            return bool(self.rollback.gaps and self.rollback.unrestored)
+        if self.release is None or not self.release.unrestored or self.is_superseded:
             return False
         declared_reversible = self.service.rollout.reversible is True  # the old revision then works on the new data
         return not declared_reversible

@@ -184,7 +184,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
     Kind.STOP: {},
     Kind.START: {"replicas": _whole(1, MAX_REPLICAS), "as_before": _flag},
     Kind.DEPLOY: {"version": _text, "image": _text, "irreversible": _flag},
-    Kind.ROLLBACK: {"version": _text, "definition": _text, "snapshot": _text},
+    Kind.ROLLBACK: {"version": _text, "definition": _text, "snapshot": _text, "copy": _flag},
 }
 # The kinds that each source may request; None means any.
 _MAY_ASK: Mapping[str, frozenset[str] | None] = {

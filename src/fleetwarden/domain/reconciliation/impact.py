@@ -11,10 +11,11 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ACTUATED_KINDS, IMPACT, ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import show_replica
+from fleetwarden.domain.protection.record import question
 from fleetwarden.domain.releases.gitops import undone_by_sync
 from fleetwarden.domain.releases.restoring import rollback_effect
 from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
-from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, ROLLOUTS, SNAPSHOT
+from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, ROLLOUTS, SNAPSHOT, takes_copy
 
 FACT = IMPACT
 NAMED_MAX, LISTED_MAX = 5, 20
@@ -41,13 +42,15 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     if kind not in ACTUATED_KINDS:
         return request
     touched: list[str] = []
-    stops_ready = False
+    stops_ready = copies_first = False
     notes = list(observed.side_effects.get(kind, ()))
     if SNAPSHOT in params:
         restores = "every replica stops, its data is replaced by the snapshot, and the present data is kept as a copy"
         notes = [*(each for each in notes if each != DATA_STAYS), restores]
     elif kind == Kind.ROLLBACK and (request.application or {}).get("stops_for_s"):
         notes = [*(each for each in notes if each != DATA_STAYS), "its application stops while its data is restored"]
+    elif copies_first := kind == Kind.ROLLBACK and takes_copy(request) and _takes_snapshot(service, observed):
+        notes.append("the present data is copied first")
     if kind in (Kind.START, Kind.SCALE):
         count = given if type(given := params.get("replicas")) is int else service.replicas
         change, fewest = _resize(count, kind, observed)
@@ -71,7 +74,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         elif kind == Kind.ROLLBACK and len(chosen) < len(observed.instances) and not stops_ready:
             fewest = observed.ready
         else:
-            copies = SNAPSHOT in params or (kind == Kind.DEPLOY and _takes_snapshot(service, observed))
+            copies = SNAPSHOT in params or copies_first or (kind == Kind.DEPLOY and _takes_snapshot(service, observed))
             fewest = 0 if kind == Kind.STOP or copies or not observed.ready else observed.ready_in_rollout
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
@@ -99,14 +102,16 @@ def _data_in_deploy(service: Service, observed: ObservedService) -> str:
         "; a job may migrate it" * any(each.endswith(BEFORE_REPLICAS) for each in effects),
     )
     if _takes_snapshot(service, observed):
-        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, to restore if the release fails" + job
+        gaps = observed.protection.gaps if observed.protection else ()
+        left_out = f"; {question(gaps)}" if gaps else ""
+        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, to restore if the release fails" + job + left_out
     if backs_up or job or observed.has_volume or observed.needs_volume:
         return f"{BACKS_UP if backs_up else 'no backup runs first'}{job}; a rollback does not restore it"
     return ""
 
 
 def _takes_snapshot(service: Service, observed: ObservedService) -> bool:
-    return bool(service.rollout.declared_paths or observed.snapshot_paths)
+    return bool(service.rollout.declared_paths or (observed.protection and observed.protection.paths))
 
 
 def target_of(rollback: ActionRequest) -> Revision:

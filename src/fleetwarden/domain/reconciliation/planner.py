@@ -49,6 +49,8 @@ LISTED_MAX = 20
 _KEPT = (
     versions.JOB_IMAGES,
     versions.NAMED_IMAGE,
+    versions.COMPARED,
+    versions.UNPROTECTED,
     "scaling",
     impact.FACT,
     APPROVAL,
@@ -508,6 +510,13 @@ def _restart_still_needed(request: ActionRequest, service: Service, observed: Ob
     )
 
 
+def _protection_fact(observed: ObservedService) -> Mapping[str, JsonValue]:
+    """The release of a platform that rolls it out itself has no other way to learn its protection."""
+    if observed.protection is None or not observed.template:
+        return {}
+    return {versions.PROTECTION: msgspec.json.decode(msgspec.json.encode(observed.protection))}
+
+
 def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
     """Return a request's evidence: small, JSON-compatible and excluded from its digest."""
     listed = observed.instances
@@ -532,6 +541,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         **({"follows_dependency": True} if observed.follows_dependency else {}),
         **({"unconfirmed": observed.unconfirmed} if observed.unconfirmed else {}),
         **({"template": observed.template} if observed.template else {}),
+        **_protection_fact(observed),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
             {

@@ -13,6 +13,7 @@ from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import digest_in, with_image_id
 from fleetwarden.domain.lifecycles import DataState, Phase
+from fleetwarden.domain.protection.record import Place, Protection
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import versions
@@ -127,9 +128,10 @@ class Release(Record, omit_defaults=True):
     migrated: bool = False  # a job of the release has run, which still matters once the data is IN_USE
     stopped_at: Micros = 0  # when it stopped its application for a snapshot
     snapshot: str = ""  # the id of that snapshot, if this member has the data
-    # These two describe the snapshot and not the data, and both can be true.
     snapshot_removed: bool = False  # the snapshot has been deleted since, as by a prune
-    uncovered: bool = False  # the service may also keep data that the snapshot lacks
+    protection: Protection | None = None  # where it is known; a rollback has that of the release that it takes back
+    # The places that this rollback, or the revert of this deploy, has not proved to be as before. None if unknown.
+    left: tuple[str, ...] | None = None
     unrestored: str = ""  # what this rollback, or the revert of this deploy, has left to a person
 
     @property
@@ -187,7 +189,21 @@ class Release(Record, omit_defaults=True):
     @property
     def is_copied(self) -> bool:
         """Whether a snapshot has all the data that the release may have changed."""
-        return bool(self.stopped_at) and not self.uncovered
+        return bool(self.stopped_at) and not self.gaps
+
+    @property
+    def gaps(self) -> tuple[Place, ...]:
+        """Return the places that the release can change, and that have no copy."""
+        return () if self.protection is None else self.protection.gaps
+
+    @property
+    def awaits_restore(self) -> bool:
+        """Whether its snapshot has the data from before a failure or an interruption, and nobody has decided."""
+        if not (self.is_deploy and self.snapshot) or self.snapshot_removed:
+            return False
+        if self.data is DataState.CHANGED:
+            return bool(self.unrestored)
+        return self.runs and self.has_failed and not self.accepted
 
     @property
     def is_good(self) -> bool:
@@ -349,6 +365,12 @@ class History(Record, omit_defaults=True):
         successor = next(later, None)
         return not release.undone and successor is not None and successor.is_deploy
 
+    def is_undone(self, release: Release) -> bool:
+        """Whether the release has gone back with proof: each place was restored, or was compared and is unchanged."""
+        later = (each for each in reversed(self.effective) if each.number > release.number and not each.undone)
+        way_back = release if release.undone else next(later, None)
+        return way_back is not None and way_back.left == ()
+
     def copied_before(self, release: Release) -> Release:
         """Return the release whose snapshot a rollback of `release` restores.
 
@@ -386,7 +408,8 @@ class History(Record, omit_defaults=True):
         for release in since_last_ready:
             if release.is_rollback and release.is_copied and not release.unrestored:
                 return False  # it has restored the snapshot
-            left_no_change = release.data is DataState.RESTORED or release.cause is FailureCause.NOT_PULLED
+            is_restored = release.data is DataState.RESTORED and not release.gaps
+            left_no_change = is_restored or release.cause is FailureCause.NOT_PULLED
             if not (left_no_change or _is_of(release, revision)):
                 return True
         return False

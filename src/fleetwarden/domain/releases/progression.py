@@ -5,16 +5,18 @@
 
 from collections.abc import Collection, Mapping
 
+import msgspec
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.images import digest_in, parse_reference, same_tag
-from fleetwarden.domain.lifecycles import DataState, Phase
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.releases import revisions, versions
+from fleetwarden.domain.releases import data_outcomes, revisions, versions
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.edits import added, moved, next_release, with_each, with_failures_closed, with_release
 from fleetwarden.domain.releases.history import (
@@ -26,7 +28,6 @@ from fleetwarden.domain.releases.history import (
     Rollback,
     running_revisions,
 )
-from fleetwarden.domain.rollout_state import Rollout
 
 TEXT_MAX = 400
 ATTEMPTS_MAX = 3  # of a rollback that has no effect
@@ -101,6 +102,7 @@ def action_began(history: History, record: OutboxRecord, now: Micros, *, failed_
         undoes=None if failed is None else failed.number,
         in_outage=request.source == Source.FOLLOW and down_for_other_cause,
         application="" if application is None else application.id,
+        protection=msgspec.convert(facts.get(versions.PROTECTION), Protection | None),
     )
     return added(history, release)
 
@@ -170,8 +172,13 @@ def action_ended(
             reason = halted.halt.reason if halted and halted.halt else untyped(outcome.detail)
             failure = Failure(cause=FailureCause.ALREADY_DOWN, at=now, reason=reason.shortened(TEXT_MAX))
             release = replace(release, failure=failure)
+        release = data_outcomes.of_cancelled(release, rollout)
         return with_release(history, moved(release, Phase.CANCELLED, runs=False, at=now))
-    release = _with_outcome(release, outcome, rollout, now)
+    release = _with_outcome(release, outcome, now)
+    if record.request.kind == Kind.ROLLBACK:
+        release = data_outcomes.of_rollback(history, release, record.request, rollout)
+    else:
+        release = data_outcomes.of_deploy(release, rollout, has_halted=not outcome.ok)
     if not watched:
         release = moved(release, Phase.UNVERIFIED, due=True)
     if record.request.kind == Kind.ROLLBACK:
@@ -184,35 +191,16 @@ def action_ended(
     return replace(with_failures_closed(history), unconfirmed=release.number)
 
 
-def _with_outcome(release: Release, outcome: Outcome, rollout: Rollout | None, now: Micros) -> Release:
-    """Return the release with what its action has done to the replicas and to the data."""
+def _with_outcome(release: Release, outcome: Outcome, now: Micros) -> Release:
+    """Return the release with what its action has done to the replicas."""
     definition = str(outcome.evidence.get(revisions.DEFINITION, release.revision.definition))
-    release = replace(
+    return replace(
         release,
         revision=replace(release.revision, definition=definition),
         at=now,
         partial=not outcome.ok,
         unrestored=str(outcome.evidence.get(versions.UNRESTORED, ""))[:TEXT_MAX],
     )
-    if rollout is None:
-        return release
-    release = replace(
-        release,
-        migrated=bool(rollout.jobs),
-        stopped_at=rollout.stopped_at,
-        snapshot=str(rollout.evidence.get(versions.SNAPSHOT, "")),
-        uncovered=rollout.uncovered,
-    )
-    if outcome.ok:
-        return release
-    # The rollout has halted, so record what it has left of the data.
-    if rollout.leaves_migrated_data:
-        restored_in_part = rollout.data is DataState.RESTORED
-        release = replace(release, unrestored=versions.UNCOVERED_DATA if restored_in_part else versions.DATA_STAYS)
-    if rollout.keeps_writes:
-        return release
-    restored = release.is_copied and not release.unrestored
-    return replace(release, data=DataState.RESTORED if restored else DataState.CHANGED)
 
 
 def _with_rollback_displaced(release: Release) -> Release:

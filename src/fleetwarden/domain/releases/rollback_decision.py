@@ -12,7 +12,9 @@ from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.availability.allowance import keeps_crashing
 from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service
-from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, rfc3339, seconds
+from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339, seconds
+from fleetwarden.domain.images import abbreviated
+from fleetwarden.domain.protection.record import Protection, names_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import rollback, versions
 from fleetwarden.domain.releases.applications import Application
@@ -79,11 +81,17 @@ class Facts(Record):
     removed_snapshot: str = ""  # why the snapshot to restore is gone, with the next step
     members: Members = Members()
     may_hold_data: bool = False
-    equals_snapshot: bool = False  # the data is as the snapshot has it, so there is nothing to restore
+    # Set if the data is as the snapshot has it, so that there is nothing to restore: the logs, caches and shared
+    # folders that differ nonetheless.
+    harmless_changes: tuple[str, ...] | None = None
     database_error: bool = False  # the release's output shows that a database was unavailable
     output_unread: bool = False  # the release's output could not be read in time
     database_healthy: bool = False  # the declared database passes a health check
     policy: PolicyAnswer = PolicyAnswer.ALLOWS
+
+    @property
+    def equals_snapshot(self) -> bool:
+        return self.harmless_changes is not None
 
     @property
     def copied(self) -> Release:
@@ -95,7 +103,7 @@ class Facts(Record):
         """Return what the rollback would do to the data."""
         has_snapshot = bool(self.copied.stopped_at)
         if self.equals_snapshot:
-            return DataEffect.KEEPS if self.copied.uncovered else DataEffect.NONE
+            return DataEffect.KEEPS if self.copied.gaps else DataEffect.NONE
         if has_snapshot and not self.members.snapshot_skipped:
             return DataEffect.RESTORES
         return DataEffect.KEEPS if self.may_hold_data else DataEffect.NONE
@@ -264,7 +272,7 @@ def _with_application(facts: Facts, decision: RollBack) -> Decision:
 
 def _restores_snapshot(facts: Facts) -> str:
     """Require approval for every restore of a snapshot, since the restore sets later writes aside."""
-    return writes_at_stake(facts.copied, facts.seen.observed_at)
+    return writes_at_stake(facts.copied, facts.seen)
 
 
 def _snapshot_skipped(facts: Facts) -> str:
@@ -412,12 +420,28 @@ def _approval_reason(facts: Facts) -> ApprovalReason | None:
     return None
 
 
-def writes_at_stake(copied: Release, now: Micros) -> str:
+def writes_at_stake(copied: Release, seen: ObservedService) -> str:
     """Return what an approver loses by restoring the snapshot that was taken before the release `copied`."""
-    minutes = math.ceil(seconds(now - copied.stopped_at) / 60)
+    minutes = math.ceil(seconds(seen.observed_at - copied.stopped_at) / 60)
     taken = f"{rfc3339(copied.stopped_at)}, {minutes} min before this request"
     text = f"it restores the snapshot of {taken}, and sets aside every write since"
-    return f"{text}, but {versions.UNCOVERED_DATA}" if copied.uncovered else text
+    return "; ".join((text, *limits_of_restore(copied), *_other_images(copied, seen)))
+
+
+def limits_of_restore(copied: Release) -> list[str]:
+    """Say what a restore of the snapshot from before this release does not bring back."""
+    return [f"{names_of(copied.gaps)} had no copy, and is not restored"] if copied.gaps else []
+
+
+def _other_images(copied: Release, seen: ObservedService) -> list[str]:
+    """Name each server whose image has changed since the snapshot, and so may not read the snapshot's files."""
+    before = {each.service: each for each in (copied.protection or Protection()).companions if each.is_server}
+    changed = (each for each in (seen.protection or Protection()).companions if each.service in before)
+    return [
+        f"{each.service} now has another image ({abbreviated(each.image)}), and may not read the snapshot's files"
+        for each in changed
+        if each.image_id != before[each.service].image_id
+    ]
 
 
 def _protected(facts: Facts) -> list[ObservedInstance]:

@@ -7,7 +7,7 @@ A definition is a process's command, folder, environment and first port. It can 
 from collections.abc import Sequence
 from enum import StrEnum, auto
 
-from fleetwarden.domain.actions import Kind, Outcome
+from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 
 ROLLOUTS = frozenset({Kind.DEPLOY, Kind.ROLLBACK})
@@ -27,7 +27,6 @@ STILL_DECLARED_BY = "still_declared_by"  # in an action's evidence: the tool who
 SIDE_EFFECT = "side_effect"  # in an action's evidence: unforeseen harm to others, which no health check may show
 UNRESTORED = "unrestored"  # in a rollback's evidence: a part of the release that a person has to take back
 DATA_STAYS = "its data stays as the release left it"
-UNCOVERED_DATA = "the data outside the snapshot, as in a database server, is not restored"
 BACKS_UP = "a backup runs first"
 BEFORE_REPLICAS = "before it replaces a replica"  # ends the side effect that names the jobs of a deploy
 IMAGE_MISSING = "image_missing"  # the code of a rollout that could not pull its image, and so changed nothing
@@ -37,6 +36,10 @@ TAG_UNWRITABLE = "tag_unwritable"  # the code of an update that is held because 
 SNAPSHOT_FAILED = "snapshot_failed"  # the code of a rollout that could not copy its data
 DATA = "data"  # in a person's proposal of a rollback: a `DataChoice`
 SNAPSHOT = "snapshot"  # its id: in the evidence of the deploy that has made it, and the params of a rollback to it
+COPY = "copy"  # in the params of a rollback that keeps the data: false if a person wants no copy of that data first
+COMPARED = "compared"  # in a rollback's evidence: the data equals its snapshot, except in these harmless places
+PROTECTION = "protection"  # in the evidence of an action that a platform rolls out: the service's `Protection`
+UNPROTECTED = "unprotected"  # in an update's evidence: by service, the places without a copy that its approval names
 INCOMPLETE = "incomplete"  # the code of a rollout whose application has a member that did not begin
 
 
@@ -45,6 +48,11 @@ class DataChoice(StrEnum):
 
     RESTORE = auto()  # put the snapshot back, and set the newer files aside
     KEEP = auto()
+
+
+def takes_copy(rollback: ActionRequest) -> bool:
+    """Whether a rollback that restores no snapshot first copies the data that it keeps."""
+    return rollback.params.get(COPY) is not False and COMPARED not in rollback.evidence.facts
 
 
 def runnable(service: Service, version: str) -> bool:

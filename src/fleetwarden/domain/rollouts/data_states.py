@@ -29,8 +29,8 @@ _WITHOUT_WRITES = (DataState.UNCHANGED, DataState.COPIED, DataState.CHANGED)
 
 def as_viewed(rollout: Rollout, view: View, situation: Situation) -> Rollout:
     """Apply what has happened to the data since the last turn: writes by replicas, and its application's progress."""
-    if view.data is not None and view.data.uncovered and rollout.stopped_at:
-        rollout = replace(rollout, uncovered=True)
+    if view.protection is not None and rollout.stopped_at:  # its copier and its jobs may have shown further places
+        rollout = replace(rollout, protection=view.protection)
     if view.data is None or not rollout.stopped or not rollout.release:
         return rollout
     rollout = _after_start_by_hand(rollout, view.data)
@@ -43,13 +43,16 @@ def after_progress(rollout: Rollout) -> Rollout:
     if not rollout.release:
         # A rollback restores before it replaces. If it replaces without a restore, another member has done the restore.
         restored_by_other = bool(rollout.stopped) and rollout.replacing and rollout.data is DataState.IN_USE
-        return with_data(rollout, DataState.RESTORED) if restored_by_other else rollout
+        keeps_data = Task.COPY in rollout.tasks
+        return with_data(rollout, DataState.RESTORED) if restored_by_other and not keeps_data else rollout
     # Resumed data is not restored, so whatever a new copy writes to it stays.
     replaces_on_resumed_data = rollout.data is DataState.RESUMED and rollout.has_new_copy
     if rollout.replaced or replaces_on_resumed_data:
         return _at_least(rollout, DataState.IN_USE)
     if rollout.jobs or rollout.replacing:
-        return _at_least(rollout, DataState.CHANGED)
+        is_reachable = rollout.protection is not None and rollout.protection.has_outside_writers
+        may_have_other_writes = is_reachable and bool(rollout.stopped) and rollout.has_run_release
+        return _at_least(rollout, DataState.RESUMED if may_have_other_writes else DataState.CHANGED)
     if Task.COPY in rollout.tasks:
         return _at_least(rollout, DataState.COPIED)
     return rollout

@@ -3,11 +3,14 @@
 from msgspec.structs import replace
 
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
+from fleetwarden.domain.failures import Halted
+from fleetwarden.domain.protection.record import Protection, names_of
+from fleetwarden.domain.releases.versions import SUPERSEDED
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason
 from fleetwarden.domain.rollouts import snapshot_steps
 from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, next_of_backup
-from fleetwarden.domain.rollouts.decisions import Decision, halted, wait_by
+from fleetwarden.domain.rollouts.decisions import Decision, halted, step_by, wait_by
 from fleetwarden.domain.rollouts.jobs import Job, next_of_job
 from fleetwarden.domain.rollouts.views import Situation, View
 
@@ -18,6 +21,10 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
     A decision without a step, a wait or a halt means that the first replica may begin.
     """
     application = situation.application
+    if view.protection is not None and not rollout.jobs:
+        rollout = replace(rollout, protection=view.protection)
+        if cancelled := _cancelled_for_gap(rollout, view.protection, view, situation):
+            return cancelled
     risks = [each for each in view.risks if each not in rollout.confirmed]
     if risks and not rollout.stopped:  # stopped replicas are not kept down for a person's answer
         return wait_by(rollout, WaitReason.RISKS, *risks)
@@ -38,6 +45,14 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
     if job is None or rollout.stage in application.holds:
         return Decision(rollout=rollout, wait=application.holds.get(rollout.stage))
     return continue_job(rollout, job, situation)
+
+
+def _cancelled_for_gap(rollout: Rollout, record: Protection, view: View, situation: Situation) -> Decision | None:
+    """End an automatic update that finds a place without a copy which nobody has agreed to. The next one then asks."""
+    if situation.accepted is None or not (places := record.unanswered(situation.accepted)):
+        return None
+    ended = halted(rollout, SUPERSEDED, Halted.FOUND_UNPROTECTED.of(places=names_of(places)))
+    return Decision(rollout=ended) if view.data is None else step_by(ended, Verb.TIDY)
 
 
 def continue_job(rollout: Rollout, job: Job, situation: Situation) -> Decision:

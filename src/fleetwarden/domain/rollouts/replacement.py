@@ -28,6 +28,7 @@ from fleetwarden.domain.rollouts.decisions import (
     without_replacement,
 )
 from fleetwarden.domain.rollouts.new_copy import Turn, judged, with_crashes_counted
+from fleetwarden.domain.rollouts.report import notes_on
 from fleetwarden.domain.rollouts.retirement import retire
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in
 
@@ -152,7 +153,7 @@ def _revert(turn: Turn) -> Decision:
     rollout, old = turn.rollout, turn.replica.old
     may_have_migrated = rollout.jobs or (rollout.release and turn.has_started and turn.has_data)
     if may_have_migrated and _ends_early(turn) and not rollout.stopped:  # no snapshot will undo the migration
-        turn = replace(turn, rollout=noted(rollout, Note.DATA_STAYS.of()))
+        turn = replace(turn, rollout=noted(rollout, *(notes_on(rollout.gaps) or [Note.DATA_STAYS.of()])))
     if retiring := retire(turn, turn.replica.new, new=True):
         return retiring
     # An old copy that the platform has started again since its stop is back in service, and stays so.

@@ -4,10 +4,11 @@ The detail of an outcome lists every step. These reasons have only the cause, an
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.failures import Note
+from fleetwarden.domain.protection.record import Place, Treatment, by_cause, names_of
 from fleetwarden.domain.reasons import Reason, sentences, untyped
 from fleetwarden.domain.releases.versions import SNAPSHOT
 from fleetwarden.domain.rollout_state import JobProgress, Rollout
@@ -17,6 +18,7 @@ from fleetwarden.domain.sentences import clipped
 LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
 FILE_NOTES = (Note.TAG_WRITTEN, Note.TAG_NOT_WRITTEN, Note.EDIT_FILE_AFTER_WATCH)  # how Compose files follow a release
 _ROUTINE = (Note.OLD_CONTAINER_KEPT, Note.OLD_CONTAINER_RESTORED, Note.OLD_REPLICAS_RUN)
+_OF_DATA = (Note.DATA_STAYS, Note.PLACES_STAY)
 _ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic):")
 
 
@@ -35,7 +37,7 @@ def failure_cause(rollout: Rollout | None, outcome: Outcome) -> Reason:
     """Return the cause of a failed action, as its release, its watch and its quarantine record it."""
     if rollout is None or rollout.halt is None:
         return sentences(untyped(outcome.detail), output=outcome.output)
-    return sentences(rollout.halt.reason, *(note for note in rollout.notes if note.code == Note.DATA_STAYS))
+    return sentences(rollout.halt.reason, *(note for note in rollout.notes if note.code in _OF_DATA))
 
 
 def failure_report(rollout: Rollout | None, outcome: Outcome) -> Reason:
@@ -54,6 +56,16 @@ def success_report(rollout: Rollout) -> tuple[tuple[Reason, ...], tuple[Reason, 
     """Return the backup, snapshot and jobs of a successful rollout, and its notes."""
     unchanged = () if rollout.replaced else (Note.NOTHING_TO_REPLACE.of(),)
     return _precautions(rollout), (*unchanged, *rollout.notes)
+
+
+def notes_on(places: Iterable[Place]) -> list[Reason]:
+    """Name the places that a failed release may have changed, and that nothing has restored or compared."""
+    return [
+        (Note.PLACES_STAY if alike[0].treatment is Treatment.NONE else Note.PLACES_NOT_COMPARED).of(
+            places=names_of(alike), why=cause
+        )
+        for cause, alike in by_cause(places).items()
+    ]
 
 
 def warnings_of(rollout: Rollout | None) -> list[Reason]:

@@ -7,8 +7,8 @@ companion need not be in the registry.
 
 from collections.abc import Collection, Iterable
 
-from fleetwarden.domain.actions import ActionRequest, OutboxRecord
-from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.releases.applications import Application, application_of
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollout_state import Rollout, Stage
 
@@ -57,18 +57,21 @@ def _is_at_work(record: OutboxRecord) -> bool:
 
 
 def _others(request: ActionRequest, running: Iterable[OutboxRecord]) -> list[OutboxRecord]:
-    """Return the actions on the same engine, without the request's own and those of its application."""
+    """Return the actions on the same engine, without the request's own and those that move in step with it."""
+    own = _lockstep(request)
 
     def is_other(other: ActionRequest) -> bool:
         same_engine = all(other.identity.get(each) == request.identity.get(each) for each in ("host", "endpoint"))
-        same_release = bool(request.application) and _release_id(other) == _release_id(request)
+        same_release = own is not None and (its := _lockstep(other)) is not None and its.id == own.id
         return same_engine and other.target != request.target and not (same_release or other.dry_run)
 
     return [each for each in running if is_other(each.request)]
 
 
-def _release_id(request: ActionRequest) -> object:
-    return (request.application or {}).get("id")
+def _lockstep(request: ActionRequest) -> Application | None:
+    """Return the application whose members take turns in this action. In a rollback, they do only for a restore."""
+    application = application_of(request)
+    return application if application and (request.kind == Kind.DEPLOY or application.stops_for_s) else None
 
 
 def _selector(request: ActionRequest) -> str:
@@ -77,5 +80,5 @@ def _selector(request: ActionRequest) -> str:
 
 def _members(request: ActionRequest) -> set[str]:
     """Return the selectors of the request's target, and of the services that move with it."""
-    application = application_of(request)
+    application = _lockstep(request)
     return {_selector(request), *(each.workload for each in (application.members if application else ()))} - {""}

@@ -29,7 +29,7 @@ UNANSWERED_MAX = 3
 def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     """Record a step that is about to begin. Its effect is assumed, since the plane may die before it learns more."""
     rollout = replace(rollout, step=step, steps=rollout.steps + 1)
-    if step.verb is Verb.BACK_UP:  # its timeout also counts if the step is never settled
+    if step.verb in (Verb.BACK_UP, Verb.START):  # these also count if the step is never settled
         return _begun_at(rollout, step.verb, now)
     if step.verb is Verb.RESTORE:  # the old copy is put back, so the times of the earlier steps no longer apply
         return with_replacement(reverting(rollout), done_at={step.name: now})

@@ -2,9 +2,9 @@
 
     deploy:    check, stop every replica, copy, [jobs, replicas]
     its halt:  stop every replica, restore, start the old replicas      (only while the data is CHANGED)
-    rollback:  check, stop every replica, restore, [replicas]
+    rollback:  check, stop every replica, restore, [replicas]           (or copy, if it keeps the data)
 
-The application's own databases stop just before each copy or restore, and start just after it.
+The companions, such as the application's own databases, stop just before each copy or restore, and start just after it.
 
 Every task can be run again. A restore first copies the data that it replaces. Once begun, a restore is completed
 whatever else happens, so the plane starts nothing on half of the data. If somebody else does, the restore is repeated.
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.protection.record import Protection, names_of
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.releases.turns import Proceed
 from fleetwarden.domain.releases.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED
@@ -22,7 +23,8 @@ from fleetwarden.domain.rollout_state import Failed, Restore, Rollout, Stage, Ta
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, halted, noted, step_by, wait_by, with_data
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import REPEATS, SOURCE, Data, DatabaseState, Run, snapshot_id
+from fleetwarden.domain.rollouts.report import notes_on
+from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, SOURCE, Data, DatabaseState, Run, snapshot_id
 
 RETRY_AFTER: Micros = 15 * SECOND
 REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
@@ -33,11 +35,11 @@ _UNDOING = (DataState.CHANGED, DataState.RESTORED, DataState.NOT_RESTORED, DataS
 def before_jobs(
     rollout: Rollout, data: Data, replicas: tuple[str, ...], application: Proceed, now: Micros
 ) -> Decision | None:
-    """Check the data, stop the replicas, and then copy the data (in a release) or restore it (in a rollback).
+    """Check the data, stop the replicas, and then copy the data or restore it.
 
     Return the next step or wait, or None once all that is done. `replicas` has the ids of the replicas to stop.
     """
-    task = Task.COPY if rollout.release else Task.RESTORE
+    task = data.task
     if data.refusal and rollout.data is not DataState.RESTORING:
         return _give_up(rollout, Halted.SNAPSHOT_REFUSED.of(obstacle=data.refusal))
     if data.obstacle and not rollout.stopped:
@@ -46,8 +48,8 @@ def before_jobs(
         rollout = replace(rollout, stage=Stage.CHECK)
         return _held(rollout, application) or _check_or_copy(rollout, Task.CHECK, data, now)
     if task in rollout.tasks:
-        return _tidy(rollout, data) or _start_databases(rollout, data)
-    copies_beside_writer = rollout.release and data.runs and data.writer
+        return _tidy(rollout, data) or _start_databases(rollout, data) or _put_back(rollout, data, now)
+    copies_beside_writer = task is Task.COPY and data.runs and data.writer
     if copies_beside_writer and data.runs[task].state is not JobState.ABSENT:  # the copy has begun
         return _give_up(rollout, Halted.WRITER_STARTED.of(writer=data.writer))
     if data.active or not rollout.stopped:
@@ -60,7 +62,9 @@ def before_jobs(
         return held
     if data.databases.may_run:
         return _stop(rollout, data, now, Verb.STOP_DATABASES)
-    return _check_or_copy(rollout, task, data, now) if rollout.release else _restore(rollout, data, application, now)
+    if task is Task.COPY:
+        return _check_or_copy(rollout, task, data, now)
+    return _restore(rollout, data, application, now)
 
 
 def after_halt(rollout: Rollout, data: Data, application: Proceed, now: Micros) -> Decision | None:
@@ -123,6 +127,15 @@ def _start_databases(rollout: Rollout, data: Data) -> Decision | None:
     return step_by(rollout, Verb.START_DATABASES)
 
 
+def _put_back(rollout: Rollout, data: Data, now: Micros) -> Decision | None:
+    """Take a restore back if a server does not start on its files. That is a restore of the data that was set aside."""
+    if not data.rejected_by or rollout.data is not DataState.RESTORED:
+        return None
+    evidence = {name: value for name, value in rollout.evidence.items() if name != REPEATS}
+    undoing = replace(rollout, tasks=(Task.CHECK,), notes=(), left=(), evidence=evidence | {PUT_BACK: data.rejected_by})
+    return _stop(with_data(undoing, DataState.RESTORING), data, now, Verb.STOP_DATABASES)
+
+
 def _give_up(rollout: Rollout, reason: Reason, code: str = SNAPSHOT_FAILED) -> Decision:
     """Halt the rollout before its first replica, and clean up after the tasks."""
     return step_by(halted(rollout, code, reason), Verb.TIDY)
@@ -133,9 +146,7 @@ def _with_stopped(rollout: Rollout, data: Data, replicas: tuple[str, ...], now: 
     if rollout.stopped:
         return rollout
     quiet_until = now + int(data.timeout_s * SECOND)
-    return replace(
-        rollout, stopped=replicas, stopped_at=now, quiet_until=quiet_until, paths=data.paths, uncovered=data.uncovered
-    )
+    return replace(rollout, stopped=replicas, stopped_at=now, quiet_until=quiet_until, paths=data.paths)
 
 
 def _stop(rollout: Rollout, data: Data, now: Micros, verb: Verb = Verb.STOP_ALL) -> Decision:
@@ -173,7 +184,7 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
     if run.state is JobState.ABSENT:
         return _begin(rollout, task, now)
     if run.failure:
-        reason = (Halted.DATA_NOT_COPIED if rollout.release else Halted.DATA_NOT_RESTORED).of(error=run.failure)
+        reason = (Halted.DATA_NOT_COPIED if data.task is Task.COPY else Halted.DATA_NOT_RESTORED).of(error=run.failure)
         return _give_up(rollout, reason, INCOMPLETE if run.how is Failed.INTERRUPTED else SNAPSHOT_FAILED)
     rollout = replace(rollout, tasks=(*rollout.tasks, task))
     if task is Task.COPY:
@@ -199,7 +210,7 @@ def _restore(rollout: Rollout, data: Data, application: Proceed, now: Micros) ->
             rollout, WaitReason.WRITER_BEFORE_ROLLBACK if may_be_given_up else WaitReason.WRITER, data.writer
         )
     if run.state is JobState.ENDED and not (run.failure or run.spoilt_by):
-        return step_by(_restored(rollout, data), Verb.TIDY)
+        return step_by(_taken_back(rollout) if PUT_BACK in rollout.evidence else _restored(rollout, data), Verb.TIDY)
     if run.how is Failed.NO_SOURCE:
         ended = with_data(replace(rollout, tasks=(*rollout.tasks, Task.RESTORE)), DataState.NOT_RESTORED)
         ended = noted(ended, Note.SNAPSHOT_GONE.of(error=run.failure))  # an earlier halt keeps its own reason
@@ -239,17 +250,29 @@ def _restore_again(rollout: Rollout, run: Run, now: Micros) -> Decision:
 
 
 def _restored(rollout: Rollout, data: Data) -> Rollout:
-    """Record a restore that has succeeded, and say where the newer files are."""
-    source = rollout.evidence.get(SOURCE)
-    aside = snapshot_id(data.key, Task.RESTORE)
-    notes = [Note.DATA_RESTORED.of(source=source, aside=aside), Note.NEWER_FILES_KEPT.of()]
-    if data.set_aside == 0:
-        notes = [Note.DATA_EQUALLED_SNAPSHOT.of(source=source) if source else Note.DATA_UNCHANGED.of()]
-    notes += map(untyped, data.caveats)
-    if rollout.uncovered:
-        notes.append(Note.DATA_NOT_COVERED.of())
-    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restore=Restore(), notes=(*rollout.notes, *notes))
-    return with_data(done, DataState.RESTORED)
+    """Record a restore that has succeeded. Say where the newer files are, and name each place that it has left."""
+    source, record = rollout.evidence.get(SOURCE), rollout.protection or Protection()
+    left = tuple(dict.fromkeys((*(each.name for each in record.unprovable), *data.changed, *data.spared)))
+    notes = []
+    if data.set_aside != 0:
+        aside = snapshot_id(data.key, Task.RESTORE)
+        notes += [Note.DATA_RESTORED.of(source=source, aside=aside), Note.NEWER_FILES_KEPT.of()]
+    elif not left:
+        notes.append(Note.DATA_EQUALLED_SNAPSHOT.of(source=source) if source else Note.DATA_UNCHANGED.of())
+    notes += notes_on(record.unprovable)
+    if data.changed:
+        notes.append(Note.PLACES_CHANGED.of(places=names_of(data.changed)))
+    if data.spared:
+        notes.append(Note.PLACES_SPARED.of(places=names_of(data.spared), source=source))
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restore=Restore(), left=left)
+    return with_data(noted(done, *notes, *map(untyped, data.caveats)), DataState.RESTORED)
+
+
+def _taken_back(rollout: Rollout) -> Rollout:
+    """Record that the data is again as it was before the restore, and fail the rollback."""
+    done = replace(rollout, tasks=(*rollout.tasks, Task.RESTORE), restore=Restore())
+    reason = Halted.SERVER_REJECTED_DATA.of(server=rollout.evidence[PUT_BACK])
+    return halted(with_data(done, DataState.NOT_RESTORED), SNAPSHOT_FAILED, reason)
 
 
 def _begin(rollout: Rollout, task: Task, now: Micros) -> Decision:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, digest
+from fleetwarden.domain.protection.record import Cause, place
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Failed, Task
 from fleetwarden.domain.rollouts.jobs import JobState
@@ -12,12 +13,10 @@ from fleetwarden.domain.rollouts.jobs import JobState
 DATABASES = "stopped_databases"  # the containers that it has stopped besides its replicas
 REPEATS = "restore_repeats"  # how often a writer has spoilt its restore
 SOURCE = "restore_source"  # the snapshot that a restore takes
+PUT_BACK = "put_back"  # the server that did not start on the restored data, so that the restore is taken back
 
-LEFT_OUT = {  # by the copier's reason
-    "too_large": "too large, so only its databases are copied",
+_OF_EARLIER_COPIES = {  # reasons that stored copies have, and that are no `Cause`
     "shared": "another container can write to it, so only its databases are copied",
-    "in_use": "another program has it open",
-    "unfaithful": "a restore could not write to it",
     "foreign": "another container's data",
 }
 
@@ -27,6 +26,7 @@ class Occasion(StrEnum):
 
     DEPLOY = auto()
     RESTORE = auto()  # a restore has set this data aside
+    ROLLBACK = auto()  # a rollback was about to start another version on this data
     REQUEST = auto()  # a person has taken it
     CRASH = auto()  # the container had crashed and stayed down, so a prune could have deleted its volumes
     FILES = auto()  # it has the files that a replaced container had added outside its mounts
@@ -45,12 +45,20 @@ class Snapshot(Record):
     size_kb: int | None = None
     complete: bool = True
     unique_writes: bool = False  # it may hold writes that exist nowhere else, so only a person removes it
-    left_out: Mapping[str, str] = {}  # what has no copy, each with a key of `LEFT_OUT` or a reason in words
+    left_out: Mapping[str, str] = {}  # what has no copy, each with the value of a `Cause` or a reason in words
     failure: str = ""  # why a copy that a person has requested will not be completed
 
     @property
     def replaced(self) -> bool:
         return self.occasion is Occasion.RESTORE
+
+    @property
+    def without_copy(self) -> dict[str, str]:
+        """Say, by place, why the copy lacks it."""
+        return {
+            name: place(name, Cause(why)).cause if why in Cause else _OF_EARLIER_COPIES.get(why, why)
+            for name, why in self.left_out.items()
+        }
 
 
 class StoredFile(Record, forbid_unknown_fields=False):
@@ -79,7 +87,7 @@ class Run(Record):
 
 
 class DatabaseState(StrEnum):
-    """The state of the database servers whose data a snapshot has."""
+    """The state of the companions, such as the database servers whose data a snapshot has."""
 
     ABSENT = auto()  # it has none
     RUNNING = auto()  # and left alone
@@ -98,7 +106,7 @@ class Data(Record):
     key: str  # of the action
     runs: Mapping[Task, Run] = {}  # empty for a member of an application that has no data, and only has to stop
     paths: tuple[str, ...] = ()
-    uncovered: bool = False  # the service may also keep data outside its application, as in a database server
+    task: Task = Task.COPY  # what is done to the data after the stop: a copy, or the restore of a snapshot
     timeout_s: float = 0.0
     refusal: str = ""  # why the stop of the replicas has failed
     obstacle: str = ""  # why the replicas should not be stopped at all
@@ -109,7 +117,10 @@ class Data(Record):
     writer: str = ""  # a running container that can write to the data
     tidy: bool = True  # no task has left anything behind
     set_aside: int | None = None  # how many entries a restore has found to differ from the snapshot, if that is known
-    caveats: tuple[str, ...] = ()  # what a restore cannot bring back
+    changed: tuple[str, ...] = ()  # the listed places that a restore has not found unchanged
+    spared: tuple[str, ...] = ()  # the copied places that differ, and that a restore has left to their other writers
+    rejected_by: str = ""  # a server with another image than the snapshot's, which has exited on the restored data
+    caveats: tuple[str, ...] = ()  # what else a person should know about a restore
 
 
 def snapshot_id(key: str, task: Task) -> str:

@@ -19,7 +19,7 @@ from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.domain.releases.versions import ABORTED, ROLLOUTS, TARGET_CHANGED
-from fleetwarden.domain.rollout_state import JobProgress, Order, Replacement, Rollout, Stage, Step, Verb
+from fleetwarden.domain.rollout_state import JobProgress, Order, Replacement, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason
 from fleetwarden.domain.rollouts import data_states, pauses, preparation, relapses, snapshot_steps
 from fleetwarden.domain.rollouts.decisions import (
@@ -86,7 +86,7 @@ def _with_reservation(decision: Decision, view: View, situation: Situation) -> D
     if situation.occupied and decision.step is not None and decision.step.verb is Verb.STOP_DATABASES:
         return wait_by(rollout, WaitReason.HELD, situation.occupied)
     if rollout.stage is Stage.STOP and not rollout.reserved:
-        return replace(decision, rollout=replace(rollout, reserved=tuple(sorted(view.databases))))
+        return replace(decision, rollout=replace(rollout, reserved=view.stopping))
     return decision
 
 
@@ -95,7 +95,7 @@ def _counted(rollout: Rollout, view: View) -> Rollout:
     is_first_turn = not rollout.total
     if is_first_turn:
         # A rollback that restores a snapshot stops every replica, even one that already runs the wanted revision.
-        restores_data = rollout.kind == Kind.ROLLBACK and view.data is not None
+        restores_data = view.data is not None and view.data.task is Task.RESTORE
         restarts = tuple(each.id for each in view.replicas) if restores_data or rollout.kind == Kind.RESTART else ()
         ready = tuple(each.id for each in view.replicas if is_in(each.old, Life.READY))
         rollout = replace(rollout, restarts=restarts, ready_before=ready)

@@ -1,10 +1,11 @@
 """The inputs of a rollout's next step: the substrate's view of the replicas, and the situation around them."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from enum import StrEnum, auto
 
 from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.turns import Proceed
 from fleetwarden.domain.rollout_state import Halt, Rollout
@@ -81,9 +82,16 @@ class View(Record):
     jobs: tuple[Job, ...] = ()  # shown until the first replica
     stale_jobs: bool = False  # a job has the image of a release that no replica runs
     data: Data | None = None  # shown if the rollout stops every replica for a snapshot
-    databases: Mapping[str, str] = {}  # the names, by selector, of its own databases, which would stop too
+    protection: Protection | None = None  # shown by a substrate that can copy data, in a deploy or rollback
+    companions: Mapping[str, str] = {}  # the names, by selector, of all that would stop too if the policy allows it
     has_volume: bool = False  # see `ObservedService`
     needs_volume: bool = False
+
+    @property
+    def stopping(self) -> tuple[str, ...]:
+        """The selectors of the companions that the rollout stops."""
+        companions = () if self.protection is None else self.protection.companions
+        return tuple(selector for each in companions for selector in each.selectors)
 
 
 class Situation(Record):
@@ -96,6 +104,7 @@ class Situation(Record):
     unawaited_outage: str = ""  # the same, if the rollout has stopped every replica and so must not wait for it
     occupied: str = ""  # describes another action on a workload that the rollout needs for itself
     unapproved: str = ""  # why the next replica requires an approval that the rollout does not have
+    accepted: Collection[str] | None = None  # the places that may go without a copy; None if any may
     forbidden: bool = False  # the policy forbids a halted rollout that has stopped every replica
     revert_needs_approval: bool = False  # a rule forbids its rollback, or its failure may be its database's
     application: Proceed = Proceed()  # what its application lets it do

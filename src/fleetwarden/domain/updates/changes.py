@@ -21,8 +21,8 @@ class Result(StrEnum):
     UPDATED = auto()
     ALERTING = auto()  # an alert has kept it from passing its watch
     FAILED = auto()  # and it still runs
-    UNDONE = auto()  # it failed, and no longer runs
-    UNDONE_IN_PART = auto()  # likewise, but it may have changed data that had no copy
+    UNDONE = auto()  # it failed and no longer runs, and all its data is proved to be as before
+    WENT_BACK = "undone_in_part"  # likewise, but without that proof
     REPLACED = auto()  # it failed, and a later deploy has taken over its data
     HALTED = auto()  # without a verdict on its image, and it still runs
     ROLLED_BACK = auto()  # although it has not failed itself
@@ -85,8 +85,7 @@ def _result_of(release: Release) -> Result:
     if release.phase is Phase.WATCHING and release.runs:
         return Result.WATCHING
     if release.has_failed and release.cause is not FailureCause.ABORTED:
-        undone = Result.UNDONE_IN_PART if release.uncovered else Result.UNDONE
-        return Result.FAILED if release.runs else undone
+        return Result.FAILED if release.runs else Result.WENT_BACK
     if release.phase is Phase.CANCELLED:
         return Result.NOT_APPLIED
     if release.phase is Phase.FAILED and release.runs:
@@ -99,8 +98,10 @@ def _result_of(release: Release) -> Result:
 def result_of(history: History, release: Release) -> Result:
     """Return the result of a release, which a rollback may also have taken back after its watch had ended."""
     result = _result_of(release)
-    if result in (Result.UNDONE, Result.UNDONE_IN_PART) and history.was_overtaken(release):
+    if result is Result.WENT_BACK and history.was_overtaken(release):
         return Result.REPLACED
+    if result is Result.WENT_BACK and history.is_undone(release):
+        return Result.UNDONE
     taken_back = any(later.is_rollback and each is release for later, each in pairwise(history.effective))
     return Result.ROLLED_BACK if taken_back and result in (Result.UPDATED, Result.ALERTING) else result
 

@@ -11,14 +11,15 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag
+from fleetwarden.domain.protection.record import Cause, Place
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.applications import Application, Member, in_order
 from fleetwarden.domain.releases.versions import RUN_JOB_BY_HAND
-from fleetwarden.domain.updates.candidates import Follower
 from fleetwarden.domain.updates.changes import is_downgrade
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.sets import lagging, may_be_job, target_of
+from fleetwarden.domain.updates.unprotected import undecided_restore
 
 SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
 JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
@@ -120,7 +121,18 @@ def own_risks(member: Candidate) -> str:
     may_hold_data = follower.observed.has_volume or follower.observed.needs_volume
     if may_hold_data and not follower.service.rollout.reversible and is_downgrade(member.update):
         risks.append("it is a downgrade, which may fail on migrated data")
-    return "; and ".join(risks)
+    return "; and ".join(filter(None, (*risks, undecided_restore(member.history))))
+
+
+def unanswered(application: ApplicationUpdate) -> dict[str, tuple[Place, ...]]:
+    """Return, by member, the places that the update would leave without a copy, and that nobody has agreed to."""
+    takes_no_copy = application.release is not None and not application.release.stops_for_s
+    found = {}
+    for member in application.members:
+        record = member.protection.without_copies(Cause.NO_STOP) if takes_no_copy else member.protection
+        if places := record.unanswered(member.accepted):
+            found[member.name] = places
+    return found
 
 
 def _ordered(members: Sequence[Candidate], fleet: Fleet, new_key: Callable[[], str]) -> ApplicationUpdate:
@@ -134,34 +146,38 @@ def _ordered(members: Sequence[Candidate], fleet: Fleet, new_key: Callable[[], s
             workload=each.selector,
             stepped=each.follower.service.capabilities.stepped,
             unconfirmed=each.follower.observed.unconfirmed or own_risks(each),
-            copies=each.follower.observed.snapshot_paths,
-            declares_copies=bool(each.follower.service.rollout.declared_paths),
+            copies=each.protection.own_paths,
+            takes_snapshot=each.protection.uncopied not in (Cause.SWITCHED_OFF, Cause.REVERSIBLE),
+            declares_copies=_declares_paths(each),
         )
         for each in members
     ]
     checked = {
         each.name for each in members if any(replica.start_period_s for replica in each.follower.observed.instances)
     }
-    stops_for_s = _time_for_copies([each.follower for each in members])
+    stops_for_s = _time_for_copies(members)
     ordered = in_order(parts, fleet.services, checked, one_first=bool(stops_for_s))
     release = Application(id=new_key(), members=ordered, stops_for_s=stops_for_s)
     by_name = {each.name: each for each in members}
     return ApplicationUpdate(members=tuple(by_name[name] for name in release.names), release=release)
 
 
-def _time_for_copies(members: Sequence[Follower]) -> float:
+def _time_for_copies(members: Sequence[Candidate]) -> float:
     """Return for how long an application may stop to have its data copied, or 0 if it takes no copy.
 
     Unless a member declares a snapshot, it takes one only if its update would stop each member anyway.
     """
-    is_declared = any(each.service.rollout.declared_paths for each in members)
-    stepped = [each.observed for each in members if each.service.capabilities.stepped]
+    followers = [each.follower for each in members]
+    is_declared = any(each.service.rollout.declared_paths for each in followers)
+    stepped = [each.observed for each in followers if each.service.capabilities.stepped]
     if not is_declared and any(each.total > 1 or each.ready_in_rollout for each in stepped):
         return 0.0
-    with_data = (each for each in members if each.observed.snapshot_paths or each.observed.databases)
-    declaring = (each for each in members if each.service.rollout.declared_paths)
-    copying = {each.service.name: each.service.rollout for each in (*with_data, *declaring)}.values()
-    return sum(each.snapshot.timeout_s for each in copying if each.snapshot is not None)
+    blocks = (each.follower.service.rollout for each in members if each.protection.copies or _declares_paths(each))
+    return sum(each.snapshot.timeout_s for each in blocks if each.snapshot is not None)
+
+
+def _declares_paths(member: Candidate) -> bool:
+    return bool(member.follower.service.rollout.declared_paths)
 
 
 def wait_of_set(application: ApplicationUpdate, offers: Offers) -> SetWait | None:

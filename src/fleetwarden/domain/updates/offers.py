@@ -9,6 +9,7 @@ from fleetwarden.domain.actions import ActionApproval
 from fleetwarden.domain.fleet import DesiredState, Fleet, Presence
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.reconciliation.planner import identity
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import History
@@ -34,6 +35,8 @@ class Candidate(Record):
     runs_failed_image: bool = False
     released_with: Mapping[str, str] = {}  # the version that its last release was to bring to each member
     checked_at: Micros = 0  # when somebody last asked for a check, once its registry has answered that
+    protection: Protection = Protection()  # see `unprotected.expected`
+    accepted: tuple[str, ...] = ()  # the places that its updates may always leave without a copy
 
     @property
     def name(self) -> str:

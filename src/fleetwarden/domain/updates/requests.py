@@ -4,10 +4,11 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import BY_APPROVER, ActionRequest
 from fleetwarden.domain.policy.authors import Author
+from fleetwarden.domain.protection.record import question
 from fleetwarden.domain.releases.history import AHEAD, APPROVAL
-from fleetwarden.domain.releases.versions import JOB_IMAGES
+from fleetwarden.domain.releases.versions import JOB_IMAGES, UNPROTECTED
 from fleetwarden.domain.sentences import prose
-from fleetwarden.domain.updates.grouping import ApplicationUpdate, own_risks
+from fleetwarden.domain.updates.grouping import ApplicationUpdate, own_risks, unanswered
 from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.sets import left_behind
 
@@ -27,6 +28,26 @@ def completed(
     request = requiring_approval(request, own_risks(member))
     first = application.joins
     return _in_name_of(request, first) if first is not None and first.is_manual else request
+
+
+def asking_for_gaps(request: ActionRequest, application: ApplicationUpdate) -> ActionRequest:
+    """Return an automatic update's request with the question about its places without a copy, if it has any.
+
+    The first member asks for all, and the others may leave exactly what that member's approval has named.
+    """
+    if application.joins is not None:
+        named = application.joins.evidence.facts.get(UNPROTECTED)
+        return request.with_fact(UNPROTECTED, named) if named else request
+    if not (by_member := unanswered(application)):
+        return request
+    is_alone = len(application.members) == 1
+    places = {
+        each if is_alone or each.is_server else replace(each, name=f"{each.name} of {name}"): None
+        for name, own in by_member.items()
+        for each in own
+    }
+    named = {name: [each.name for each in own] for name, own in by_member.items()}
+    return requiring_approval(request.with_fact(UNPROTECTED, named), question(places))
 
 
 def requiring_approval(request: ActionRequest, why: str) -> ActionRequest:

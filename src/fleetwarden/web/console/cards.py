@@ -7,6 +7,7 @@ from typing import Any
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.console.stories import HeldGrant
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.releases.versions import UNPROTECTED
 from fleetwarden.presentation.labels import counted, requester
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card, address
@@ -15,6 +16,7 @@ from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Visit
 
 Item = Mapping[str, Any]
+ALWAYS = "always"  # in the place of a vote's decision: approve, and do not ask about the same data again
 CAUSE_SHOWN = 200  # characters
 
 
@@ -48,7 +50,11 @@ def vote_button(label: str, approvals: Sequence[Item], decision: str, look: str 
 def approval_card(approval: Item, update: Item | None = None) -> Card:
     """A pending approval of `Visit.pending`. `update` is the state of its service's updates, if it has any."""
     buttons = [vote_button("Reject", [approval], "denied")] if approval["may_reject"] else []
-    buttons += [] if approval["refusal"] else [vote_button("Approve", [approval], "approved", "primary")]
+    if not approval["refusal"] and approval["evidence"].get(UNPROTECTED):
+        buttons.append(vote_button("Approve always", [approval], ALWAYS))
+        buttons.append(vote_button("Approve this time", [approval], "approved", "primary"))
+    elif not approval["refusal"]:
+        buttons.append(vote_button("Approve", [approval], "approved", "primary"))
     is_update = update is not None and update["available"] == approval["params"].get("version")
     is_manual, evidence = formatting.is_manual(approval), approval["evidence"]
     is_named = update is not None and update["version_label"] in update["version_names"].values()

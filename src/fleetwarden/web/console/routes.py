@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote, urlencode
 
+import msgspec
 from fastapi import APIRouter, Request
 from starlette.concurrency import run_in_threadpool
 from starlette.responses import Response
@@ -19,6 +20,7 @@ from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import Conflict, FleetError, StoreUnavailable
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.releases.names import named
+from fleetwarden.domain.sentences import listed
 from fleetwarden.presentation.labels import counted
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
 from fleetwarden.web.api.bodies import form_of
@@ -36,6 +38,7 @@ from fleetwarden.web.console.browser import (
     session_of,
     set_cookie,
 )
+from fleetwarden.web.console.cards import ALWAYS
 from fleetwarden.web.console.frame import FOLLOW
 from fleetwarden.web.console.holds import scope_of
 from fleetwarden.web.console.requests import action_of, duration_of
@@ -163,14 +166,15 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str | Foll
     Each takes the reason on its own card, or else the common one. One that fails does not stop the others.
     """
     plane, (decision, _, only) = plane_of(request), form.get("answer", "").partition(" ")
-    listed = (job for name, value in form.items() if name.startswith("job_id") for job in value.split())
-    jobs, answers, failed = [only] if only else list(dict.fromkeys(listed)), [], []
+    named_jobs = (job for name, value in form.items() if name.startswith("job_id") for job in value.split())
+    jobs, answers, failed = [only] if only else list(dict.fromkeys(named_jobs)), [], []
     for job in jobs:
         reason = form.get(f"reason-{job}", "").strip() or form.get("reason", "")
         try:
-            answers.append(
-                plane.approving.answer(caller, job, decision=decision or form.get("decision"), reason=reason)
-            )
+            if (vote := decision or form.get("decision")) == ALWAYS:
+                answers.append(plane.approving.grant_always(caller, job, reason=reason))
+            else:
+                answers.append(plane.approving.answer(caller, job, decision=vote, reason=reason))
         except FleetError as error:
             failed.append(describe_error(error))
             if isinstance(error, StoreUnavailable):
@@ -217,6 +221,17 @@ def _clear_breaker(request: Request, caller: Caller, form: Form) -> str:
 def _check_updates(request: Request, caller: Caller, _: Form) -> str:
     plane_of(request).components.updates.operations.check(caller)
     return "A check of the registries was started."
+
+
+@_form("/page/unprotected")
+def _accept_unprotected(request: Request, caller: Caller, form: Form) -> str:
+    """Answer "always" for exactly the places that the page has shown."""
+    try:
+        shown = msgspec.json.decode(form.get("places", ""), type=dict[str, list[str]])
+    except msgspec.DecodeError as error:
+        raise Malformed("the form names no places", hint="nothing was changed") from error
+    plane_of(request).components.protection.store_answers(caller, shown)
+    return f"The updates of {listed(list(shown))} now go ahead without those copies."
 
 
 @_form("/page/update")

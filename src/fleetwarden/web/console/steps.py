@@ -31,6 +31,7 @@ _PAGES = {  # the address and the label
     Verb.SHOW_EXECUTION: ("/records/{record}", "Open the deploy"),
     Verb.STATUS: ("/", "Open the fleet"),
     Verb.LIST_UPDATES: ("/updates", "Open the updates"),
+    Verb.ACCEPT_UNPROTECTED: ("/updates#unprotected", "Answer"),
     Verb.LIST_APPROVALS: ("/approvals", "Open the approvals"),
     Verb.EXPLAIN_POLICY: ("/policy", "Open the policy"),
     Verb.RESUME_UPDATES: ("/services/{service}", "Open {service}"),

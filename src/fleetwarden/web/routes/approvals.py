@@ -24,14 +24,18 @@ class Answer(ClosedBody):
     job_id: JobId
     decision: Literal["approved", "denied"]
     reason: Reason = None
+    always: bool = False
 
 
 @router.post("/approvals/grant", response_model=core.Answered, openapi_extra=documented(Answer))
 def answer_approval(caller: AnyCaller, plane: Plane, body: Annotated[Answer, json_body(Answer)]) -> Response:
     """Vote `approved` or `denied`. Returns `noted` while more votes are needed.
 
-    Body: `{job_id, decision, reason?}`. Role: approver.
+    Body: `{job_id, decision, reason?, always?}`. With `always`, the approval of an update also answers for later ones
+    about the data that it names as having no copy. Role: approver.
     """
+    if body.always and body.decision == "approved":
+        return answer(plane.approving.grant_always(caller, body.job_id, reason=body.reason))
     return answer(plane.approving.answer(caller, body.job_id, decision=body.decision, reason=body.reason))
 
 

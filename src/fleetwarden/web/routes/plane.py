@@ -7,7 +7,7 @@ from pydantic import BaseModel
 from starlette.responses import Response
 
 from fleetwarden.app.diagnostics.services import examine_services
-from fleetwarden.app.diagnostics.snapshots import examine_snapshots
+from fleetwarden.app.diagnostics.snapshots import examine_protection, examine_snapshots
 from fleetwarden.app.responses import core
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
@@ -56,7 +56,11 @@ def examine(caller: AnyCaller, plane: Plane) -> Response:
 
     Role: viewer.
     """
-    of_services = [*examine_services(plane.fleet, caller), *examine_snapshots(plane.components.snapshots, caller)]
+    of_services = [
+        *examine_services(plane.fleet, caller),
+        *examine_protection(plane.components.protection, caller),
+        *examine_snapshots(plane.components.snapshots, caller),
+    ]
     return answer(plane.diagnosis.examine(caller, of_services))
 
 

@@ -4,10 +4,12 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Query, Request
 from fastapi.responses import StreamingResponse
+from pydantic import Field
 from starlette.responses import Response
 
-from fleetwarden.app.responses import snapshots
+from fleetwarden.app.responses import snapshots, updates
 from fleetwarden.web.api.auth import AnyCaller, Plane
+from fleetwarden.web.api.bodies import ClosedBody, documented, json_body
 from fleetwarden.web.api.fields import TEXT_PATTERN, Name
 from fleetwarden.web.api.queries import known_query, no_query
 from fleetwarden.web.api.responses import answer
@@ -25,9 +27,9 @@ _Path = Annotated[str, Query(max_length=4096, pattern=TEXT_PATTERN, description=
     dependencies=[Depends(no_query)],
 )
 def list_snapshots(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """The copies of its data, the latest first. To restore one, propose a rollback with the parameter `snapshot`.
+    """The copies of its data, the latest first, and what its next update would copy.
 
-    409: `not_served`. Role: viewer.
+    To restore a copy, propose a rollback with the parameter `snapshot`. 409: `not_served`. Role: viewer.
     """
     return answer(plane.components.snapshots.list(caller, name))
 
@@ -86,3 +88,43 @@ def export_snapshot(
     """
     known_query(request, ("path",))
     return StreamingResponse(plane.components.snapshots.export(caller, name, id, path), media_type=TAR)
+
+
+class Acceptance(ClosedBody):
+    places: (
+        Annotated[list[Annotated[str, Field(max_length=4096, pattern=TEXT_PATTERN)]], Field(max_length=100)] | None
+    ) = None
+
+
+@router.get("/unprotected", response_model=snapshots.Questions, dependencies=[Depends(no_query)])
+def list_unprotected(caller: AnyCaller, plane: Plane) -> Response:
+    """The services whose next update would ask, since some of their data gets no copy.
+
+    Role: viewer.
+    """
+    return answer(plane.components.protection.questions(caller))
+
+
+@router.post(
+    "/services/{name}/unprotected",
+    response_model=updates.Chosen,
+    openapi_extra=documented(Acceptance),
+    dependencies=[Depends(no_query)],
+)
+def accept_unprotected(
+    caller: AnyCaller, plane: Plane, name: Name, body: Annotated[Acceptance, json_body(Acceptance)]
+) -> Response:
+    """Let its updates always go ahead without a copy of these places.
+
+    Body: `{places?}`, by default all that would ask now. Role: approver.
+    """
+    return answer(plane.components.protection.accept(caller, name, body.places))
+
+
+@router.delete("/services/{name}/unprotected", response_model=updates.Chosen, dependencies=[Depends(no_query)])
+def withdraw_unprotected(caller: AnyCaller, plane: Plane, name: Name) -> Response:
+    """Make its updates ask again about every place without a copy.
+
+    Role: approver.
+    """
+    return answer(plane.components.protection.withdraw(caller, name))

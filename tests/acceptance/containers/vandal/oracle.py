@@ -77,13 +77,20 @@ class Oracle:
 
     def _message(self):
         account = self._account
-        for place in sorted({write.place for write in self._missing if write.author == "application"}):
+        own = (write for write in self._missing if write.author == "application")
+        for place in sorted({write.place for write in own if not self._is_last_write_before_restore(write)}):
             if place != OWN_FILES and account.outcome == "undone":
                 yield Failure.FALSE, f"it says undone, but {place} is damaged"
             if place != OWN_FILES and CLAIMS_UNCHANGED.search(account.last_message):
                 yield Failure.FALSE, f"it says that the data is unchanged, but {place} is damaged"
             if not _names(account.last_message, OWN_FILE if place == OWN_FILES else place):
                 yield Failure.SILENT, place
+
+    def _is_last_write_before_restore(self, write):
+        """A server that stops for a restore writes once more to the damaged data. The message must name that copy."""
+        is_of_server = any(write.place == each.name for each in self._layout.servers)
+        is_in_named_copy = any(copy in self._account.last_message for copy in self._copies_with(write))
+        return is_of_server and write.follows_release and is_in_named_copy
 
     def _neighbours(self):
         projects = self._projects

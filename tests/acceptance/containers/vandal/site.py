@@ -28,6 +28,7 @@ class Write(NamedTuple):
     place: str
     file: str
     marker: str
+    follows_release: bool = False
 
 
 class Site:
@@ -81,7 +82,7 @@ class Site:
             elif verb == "damage":
                 self.damaged[int(seed)].add(place)
             else:
-                self.writes[int(seed)].append(Write(verb, place, file, marker))
+                self.writes[int(seed)].append(Write(verb, place, file, marker, int(seed) in self.released))
 
     @contextmanager
     def _removable_disk(self):

@@ -43,12 +43,7 @@ def results(request):
         print("\n".join(lines))
 
 
-EXPECTED = pytest.mark.xfail(reason="a guess can still switch a copy off", raises=AssertionError)
-
-
-@pytest.mark.parametrize(
-    "seeds", cases(CHOSEN) if CHOSEN else cases(IN_CI, EXPECTED) + cases(IN_DEEP_TIER, EXPECTED, pytest.mark.deep)
-)
+@pytest.mark.parametrize("seeds", cases(CHOSEN) if CHOSEN else cases(IN_CI) + cases(IN_DEEP_TIER, pytest.mark.deep))
 def test_a_vandal_release_costs_no_write_without_consent(world, rig, registry, tmp_path, results, seeds):  # noqa: F811
     layouts = [layout_of(seed) for seed in seeds]
     shutil.rmtree(world.config)

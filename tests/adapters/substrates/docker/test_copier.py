@@ -328,14 +328,57 @@ def test_a_restore_spares_a_left_out_folder_that_the_release_has_renamed(automat
     )
 
 
-def test_only_a_database_that_does_not_fit_holds_an_update(automatic):
+def test_a_short_disk_holds_an_update_unless_the_folder_is_a_cache_without_a_database(automatic):
     automatic.mounts.tmpfs(automatic.store, 8)
     automatic.job["max_kb"] = 2**30
     automatic.write({"film": 20 * MB})
-    automatic.take_snapshot()
-    automatic.write({"app.db": 20 * MB})
     code, errors = automatic.run("stage")
     assert (code, "it needs 41 MB" in errors) == (1, True), errors
+    automatic.folder["disposable"] = True
+    automatic.write({"index": "SQLite format 3\0".ljust(512)})
+    automatic.take_snapshot()
+    assert (automatic.report.left_out, automatic.files_in(automatic.snapshot / "1")) == (
+        {"/data": "disk_short"},
+        ["index"],
+    )
+
+
+def test_a_release_that_fills_the_disk_does_not_block_its_restore(automatic):
+    automatic.mounts.tmpfs(automatic.store, 20)
+    automatic.job["holds_room"] = True
+    automatic.write({"rows": "old"})
+    automatic.take_snapshot()
+    automatic.write({"rows": "new"})
+    subprocess.run(["dd", "if=/dev/zero", f"of={automatic.store}/fill", "bs=4k"], capture_output=True, check=False)
+    automatic.succeed("restore")
+    assert [(each / "rows").read_text() for each in (automatic.data, automatic.aside / "1")] == ["old", "new"]
+
+
+def test_a_volume_in_memory_is_not_called_copied(automatic):
+    automatic.mounts.tmpfs(automatic.data, 1)
+    automatic.folder["volatile"] = True
+    automatic.write({"rows": "rows"})
+    automatic.take_snapshot()
+    assert automatic.report.left_out == {"/data": "in_memory"}
+
+
+@pytest.mark.parametrize(("name", "why"), [("Thumbs.db", "unfaithful"), ("app.db", "unwritable")])
+def test_a_share_that_a_restore_cannot_write_to_holds_no_update(automatic, name, why):
+    automatic.write({f"film/{name}": "rows"})
+    os.chown(automatic.data / "film" / name, 1000, 1000)
+    for task in ("stage", "copy"):
+        automatic.succeed(task, before=[shutil.which("setpriv"), "--bounding-set=-chown"])
+    assert automatic.report.left_out == {"/data": why}
+
+
+@pytest.mark.parametrize(("name", "differing"), [("access.log", 0), ("cache.db", 1)])
+def test_a_changed_cache_needs_no_restore_unless_it_has_a_database(automatic, name, differing):
+    automatic.folder["disposable"] = True
+    automatic.write({name: "old"})
+    automatic.take_snapshot()
+    automatic.write({name: "new"})
+    automatic.succeed("compare")
+    assert automatic.report.differing == differing
 
 
 def test_of_a_shared_mount_only_the_databases_that_nobody_has_open_come_back(automatic):
@@ -343,22 +386,23 @@ def test_of_a_shared_mount_only_the_databases_that_nobody_has_open_come_back(aut
     automatic.write({"page": "old", "own.db": "old", "theirs.db": "old"})
     with (automatic.data / "theirs.db").open():
         automatic.take_snapshot()
-        assert automatic.report.left_out == {"/data": "shared", "/data/theirs.db": "in_use"}
+        assert automatic.report.left_out == {"/data/theirs.db": "in_use"}
         automatic.write(dict.fromkeys(("page", "own.db", "theirs.db", "more"), "new"))
         with (automatic.data / "own.db").open():
             assert automatic.run("restore") == (UNTOUCHED, "another program has /data/own.db open: stop that program")
         automatic.succeed("restore")
     found = {each.name: each.read_text() for each in automatic.data.iterdir()}
     assert found == {"page": "new", "own.db": "old", "theirs.db": "new", "more": "new"}
+    assert (automatic.report.spared, (automatic.snapshot / "1/page").read_text()) == (("/data",), "old")
 
 
-def test_a_part_that_another_container_mounts_is_neither_copied_nor_restored(automatic):
+def test_a_part_that_another_container_mounts_is_copied_but_not_restored(automatic):
     automatic.folder["excluded"] = ["other/data"]
     automatic.write({"other/compose.yml": "old", "other/data/app.db": "old"})
     automatic.take_snapshot()
     automatic.write({"other/compose.yml": "new", "other/data/app.db": "new"})
     automatic.succeed("restore")
-    assert automatic.files_in(automatic.snapshot / "1") == ["other/compose.yml"]
+    assert automatic.files_in(automatic.snapshot / "1") == ["other/compose.yml", "other/data/app.db"]
     assert [(automatic.data / "other" / each).read_text() for each in ("compose.yml", "data/app.db")] == ["old", "new"]
 
 

@@ -1,6 +1,8 @@
 """Connect the real Docker adapter to a simulated engine: only its sockets and threads are replaced."""
 
 from concurrent.futures import Future
+from importlib import import_module
+from importlib.util import find_spec
 from unittest.mock import patch
 
 import msgspec
@@ -10,7 +12,7 @@ from fleetwarden.adapters.substrates.docker.actions import background
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose import compose_files
-from fleetwarden.adapters.substrates.docker.data import databases, saved_files, snapshot_tasks
+from fleetwarden.adapters.substrates.docker.data import saved_files, snapshot_tasks
 from fleetwarden.adapters.substrates.docker.observation import endpoint, port_probes
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.workloads import folder_listing
@@ -112,6 +114,20 @@ class Rejection:
             raise refusal(500, "internal error")
 
 
+def _shared_databases():
+    """Each dependency with a volume stands for a database that others use too. Released versions decide elsewhere."""
+    if find_spec("fleetwarden.adapters.substrates.docker.data.databases"):
+        return [patch("fleetwarden.adapters.substrates.docker.data.databases._is_server", lambda _: False)]
+    servers = import_module("fleetwarden.domain.protection.servers")
+    return [
+        patch.object(servers.Servers, "_is_server", lambda _, workload: bool(workload.mounts)),
+        patch.object(
+            servers.Servers, "_obstacle", lambda own, _: own._facts.uncopied or servers.Cause.SEVERAL_DATABASES
+        ),
+        patch("fleetwarden.adapters.substrates.docker.data.examination.side_by_side", map),
+    ]
+
+
 class Transport:
     def __init__(self, engine):
         self.engine, self._stream, self.rejection = engine, None, Rejection()
@@ -125,7 +141,7 @@ class Transport:
             patch.object(helper_containers, "helper_image", lambda _: "helper"),
             patch.object(helper_containers, "run", self._run_helper),
             patch.object(snapshot_tasks, "Thread", InlineThread),
-            patch.object(databases, "_is_server", lambda _: False),  # its databases stand for shared ones
+            *_shared_databases(),
             patch.object(saved_files, "save", lambda *_: ""),
             patch.object(port_probes, "is_probed", self._listens),
             patch.object(port_probes.PortProbes, "_begin", lambda _probes, _container, work: work()),

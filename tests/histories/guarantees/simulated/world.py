@@ -99,7 +99,8 @@ class SimulatedWorld(ExitStack):
             self.enter_context(each)
         self.callback(self._stop_plane)
 
-    def start(self):
+    def start(self, *, answers=True):
+        """If the user `answers` the first message, no update asks about data without a copy."""
         for shape in self.story.shapes:
             self.registry.push(shape, Build())
             self.signals.set(shape.name, "jobs", shape.replicas * configuration.JOBS_PER_REPLICA)
@@ -111,6 +112,8 @@ class SimulatedWorld(ExitStack):
         made = self.plane.administration.create_token(local_admin(), name="a", roles=("admin",), person="a", for_s=None)
         self.enter_context(patch.dict(os.environ, FLEET_URL=URL, FLEET_TOKEN=made["secret"]))
         self.wait(60)
+        if answers:
+            self.command("snapshots", "accept", "--all")
         return self
 
     def _platform(self, log):

@@ -1,7 +1,7 @@
 """The labels and name suffixes that the substrate reads and writes."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.domain.parsing.spellings import as_boolean, as_seconds, unquoted
@@ -117,3 +117,7 @@ def specs_of(name: str, labels: Mapping[str, str]) -> list[DockerSpec]:
         project, service = labels.get(f"{COMPOSE}project", ""), labels.get(f"{COMPOSE}service", "")
         specs.append(DockerSpec(project=project, service=service))
     return specs
+
+
+def is_selected(name: str, labels: Mapping[str, str], selectors: Collection[str]) -> bool:
+    return any(each.selector in selectors for each in specs_of(name, labels))

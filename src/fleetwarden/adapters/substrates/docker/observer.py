@@ -24,11 +24,11 @@ from fleetwarden.adapters.substrates.docker.actions.restore_points import HEALTH
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from fleetwarden.adapters.substrates.docker.compose.named_images import shell_variable
+from fleetwarden.adapters.substrates.docker.data import protection_facts
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings, unrun_jobs
 from fleetwarden.adapters.substrates.docker.data.crash_copies import CrashCopies
-from fleetwarden.adapters.substrates.docker.data.databases import probably_own, service_of
-from fleetwarden.adapters.substrates.docker.data.default_paths import copies_unasked, snapshot_paths
 from fleetwarden.adapters.substrates.docker.data.snapshot_volumes import all_snapshots
+from fleetwarden.adapters.substrates.docker.data.stored_copies import StoredCopies
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE, STACK
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import with_missing_source
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
@@ -51,6 +51,7 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService,
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.fleet import Mode, ObservedInstance, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.rollouts.snapshots import Snapshot
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.domain.specs.watch import WINDOW_S
@@ -179,6 +180,7 @@ class DockerFleetObserver:
         names = {spec_of(service).selector: service.name for service in services}
         endpoint.events.watch(names)
         endpoint.checks.declare(services)
+        protection_facts.declare_sets(endpoint, services)
         found = endpoint.replicas(names, probe_at=at, observing=True)
         endpoint.ports.keep_up(services, found, (each.id for each in endpoint.listed))
         watched = self._watch_folders(endpoint, services, found)
@@ -205,8 +207,8 @@ class DockerFleetObserver:
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.resolving[spec.selector] = declared is not None and declared.pending
-            databases = _databases(endpoint, service, replicas, declared) if len(services) == 1 else ()
-            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint, databases)
+            record = _protection(endpoint, service, replicas, alone=len(services) == 1)
+            effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint, record)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
@@ -224,9 +226,10 @@ class DockerFleetObserver:
                 observed = _with_image(endpoint, spec, service.follow, observed, replicas)
             containers, age_s = [each.container for each in replicas], _age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
-            paths, ephemeral = snapshot_paths(service, replicas, declared), observed.ephemeral or crash_copies.latest
-            observed = replace(observed, restore_points=points, snapshot_paths=paths, ephemeral=bool(ephemeral))
-            observed = _with_snapshots(endpoint, service, replace(observed, databases=databases), stored)
+            ephemeral = observed.ephemeral or crash_copies.latest is not None
+            observed = replace(observed, restore_points=points, protection=record, ephemeral=ephemeral)
+            observed = _with_snapshots(endpoint, service, observed, stored)
+            self._free_room(endpoint, service)
             by_compose = labels.CONFIG_HASH in containers[0].labels
             observed = replace(observed, released_by="Docker Compose" if by_compose else "Docker")
             if spec.selector in watched:
@@ -252,6 +255,15 @@ class DockerFleetObserver:
         if replicas[0].is_paused_for_copy:
             return self._unknown(service, "stopped while its data is copied or restored with its application", at)
         return None
+
+    def _free_room(self, endpoint: Endpoint, service: Service) -> None:
+        """Give back the disk space that the service's copies have held for a restore during their releases."""
+        selector = spec_of(service).selector
+        spent = endpoint.state.spent_rooms(selector, self._clock.now())
+        if spent and self._keep_images and selector not in endpoint.in_action():
+            self._background.begin(
+                selector, "room", lambda: StoredCopies(endpoint, service).free_room(spent), quick_s=0
+            )
 
     def _watch_folders(
         self, endpoint: Endpoint, services: Sequence[Service], found: Mapping[str, Sequence[Replica]]
@@ -299,7 +311,10 @@ class DockerFleetObserver:
             self._failing_since[service.name] = observed.since
             points = self._restore_points[endpoint].of_swarm(spec, swarm, _age_s(observed, services))
             observed = replace(
-                _with_start_periods(endpoint, observed, swarm), restore_points=points, released_by="Docker"
+                _with_start_periods(endpoint, observed, swarm),
+                restore_points=points,
+                released_by="Docker",
+                protection=protection_facts.of_swarm(service, swarm.spec["TaskTemplate"]),
             )
             if service.follow is not None:
                 stack = _application(spec, (swarm.spec.get("Labels") or {}).get(STACK, ""))
@@ -362,14 +377,10 @@ def _with_snapshots(
     return replace(observed, snapshots=present, lost_snapshots=lost)
 
 
-def _databases(
-    endpoint: Endpoint, service: Service, replicas: Sequence[Replica], declared: Declared | None
-) -> tuple[str, ...]:
-    """The Compose services that a deploy would stop and copy too, unless it finds that they have other users."""
-    if not copies_unasked(service, replicas, declared):
-        return ()
-    in_set = service.follow is not None and bool(service.follow.set)
-    return tuple(map(service_of, probably_own(endpoint, replicas[0].container, in_set=in_set)))
+def _protection(endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool) -> Protection | None:
+    """The record needs every container of the engine inspected once, so a repair does not wait for it."""
+    is_wanted = service.follow is not None or (alone and all(each.container.serving for each in replicas))
+    return protection_facts.foreseen(endpoint, service, replicas) if is_wanted else None
 
 
 def _age_s(observed: ObservedService, batch: Sequence[Service]) -> float:

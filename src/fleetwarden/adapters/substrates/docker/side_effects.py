@@ -10,7 +10,6 @@ from fleetwarden.adapters.substrates.docker.compose.tag_writer import edit_by_ha
 from fleetwarden.adapters.substrates.docker.data import saved_files
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import awaited_jobs
 from fleetwarden.adapters.substrates.docker.data.backup import before_of, skipped_backup
-from fleetwarden.adapters.substrates.docker.data.default_paths import snapshot_paths
 from fleetwarden.adapters.substrates.docker.labels import NUMBER
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of, writes_tag
@@ -20,6 +19,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.failures import Note
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_tag, unpinned
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS
 from fleetwarden.domain.specs.follow import Track
@@ -41,7 +41,7 @@ def side_effects(
     followers: Collection[str],
     declared: Declared | None,
     endpoint: Endpoint,
-    databases: Sequence[str] = (),
+    record: Protection | None = None,
 ) -> Mapping[str, tuple[str, ...]]:
     spec, first = spec_of(service), replicas[0].container
     outside = _SAVED if saved_files.applies(service) else _LOST
@@ -49,9 +49,9 @@ def side_effects(
     has_jobs = service.rollout.runs_jobs or (declared is not None and (declared.jobs or declared.pre_start))
     if has_jobs and (jobs := _jobs(service, first, declared, endpoint)[0]):
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
-    if snapshot_paths(service, replicas, declared):
+    if record is not None and record.paths:
         deploy.append("every replica stops while its data is copied")
-    deploy += [f"its database {name} is stopped and copied too, unless that has another user" for name in databases]
+        deploy += [f"{each.service} is stopped {'and copied ' * each.is_server}too" for each in record.companions]
     if NUMBER in first.labels and not spec.override_file:
         deploy.append(_effect_of_compose_up(service, first))
     if _keeps_old_defaults(replicas, declared, endpoint):

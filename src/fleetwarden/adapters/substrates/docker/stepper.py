@@ -174,8 +174,9 @@ class _Steps:
             stale_jobs=self._kind in ROLLOUTS
             and not rollout.replica
             and bool(JobResets(self.operation, first).stale()),
-            data=snapshots.view() if snapshots.applies and self._kind in ROLLOUTS else None,
-            databases=snapshots.companions.to_judge,
+            data=snapshots.view() if self._kind in ROLLOUTS and snapshots.applies else None,
+            protection=snapshots.protection,
+            companions=snapshots.plan.to_judge,
             failure=failure or self._failure(targets),
             prepared=(bool(image_id) and not examining) or self._kind == Kind.RESTART,
             preparing=examining or pulling,
@@ -185,7 +186,7 @@ class _Steps:
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             has_volume=first.has_volume,
             needs_volume=endpoint.needs_volume(first),
-            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks, snapshots.caveat))),
+            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
         )
 
     def _halt_for(self, error: Refused) -> Halt:
@@ -200,7 +201,7 @@ class _Steps:
         under_way = {
             "probing its ports": self._kind == Kind.DEPLOY and self._probes_old(old),
             "reading its Compose files": self.operation.served is None and self._prepares_file(old),
-            "examining its database": snapshots.examines_databases(),
+            "looking for its databases": snapshots.plan.examines(),
         }
         return next(filter(under_way.get, under_way), "")
 

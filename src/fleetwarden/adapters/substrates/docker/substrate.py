@@ -98,8 +98,8 @@ class DockerSubstrate:
     def take_snapshot(self, service: Service, snapshot: str) -> None:
         self._copies(service).take(snapshot)
 
-    def equals_snapshot(self, service: Service, snapshot: str) -> bool:
-        return self._copies(service).equals(snapshot)
+    def harmless_changes(self, service: Service, snapshot: str) -> tuple[str, ...] | None:
+        return self._copies(service).harmless_changes(snapshot)
 
     def snapshot_files(self, service: Service, snapshot: Snapshot, path: str) -> Listing:
         return self._copies(service).files(snapshot, path)

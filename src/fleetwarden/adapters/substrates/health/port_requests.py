@@ -9,12 +9,13 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import NamedTuple
 
 GREETING_S, ANSWER_S, HANG_S = 0.2, 5.0, 15.0
 REDIRECTS_MAX, HEAD_BYTES_MAX, ANSWER_BYTES_MAX = 3, 16_384, 2**22
 # The results besides a status of HTTP. The last is `serving.NO_ANSWER`.
 OTHER_PROTOCOL, CLOSED, HUNG_UP, NO_ANSWER = 0, -1, -2, 599
-LISTEN, CONNECTED = "0A", "01"
+LISTEN, CONNECTED, TIME_WAIT = "0A", "01", "06"
 _REQUEST = (
     b"GET %s HTTP/1.1\r\nHost: localhost:%d\r\nUser-Agent: fleetwarden\r\n"
     b"Accept: text/html,*/*;q=0.8\r\nConnection: close\r\n\r\n"
@@ -37,11 +38,15 @@ def may_speak_http(port: int, program: str = "") -> bool:
     return port not in _OTHER_PROTOCOLS and not DATABASE.match(program)
 
 
-def sockets_in(state: str) -> Iterator[tuple[str, int, str]]:
-    """Yield the address, own port and inode of this network namespace's sockets in one state.
+class Socket(NamedTuple):
+    address: str  # its own if it listens, and else its peer's
+    port: int
+    inode: str
+    peer_port: int
 
-    The address of a listening socket is its own, and that of a connected one is its peer's.
-    """
+
+def sockets_in(state: str) -> Iterator[Socket]:
+    """Yield this network namespace's sockets in one state."""
     for table, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
         with suppress(FileNotFoundError), open(f"/proc/net/{table}") as rows:  # noqa: PTH123 - starts faster
             for fields in (row.split() for row in rows):
@@ -49,7 +54,8 @@ def sockets_in(state: str) -> Iterator[tuple[str, int, str]]:
                     digits, port = fields[1 if state == LISTEN else 2].split(":")[0], fields[1].split(":")[1]
                     words = (int(digits[at : at + 8], 16) for at in range(0, len(digits), 8))
                     packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
-                    yield socket.inet_ntop(family, packed).removeprefix("::ffff:"), int(port, 16), fields[9]
+                    address = socket.inet_ntop(family, packed).removeprefix("::ffff:")
+                    yield Socket(address, int(port, 16), fields[9], int(fields[2].split(":")[1], 16))
 
 
 def reached_at(listening_on: str) -> str:

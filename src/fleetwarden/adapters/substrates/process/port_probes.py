@@ -88,7 +88,7 @@ def _route(pid: int, port: int) -> Routes | None:
     """Return the route to the port if the process or a descendant listens on it, and None if another program does."""
     listeners = {
         f"socket:[{inode}]": address
-        for address, own, inode in port_requests.sockets_in(port_requests.LISTEN)
+        for address, own, inode, _ in port_requests.sockets_in(port_requests.LISTEN)
         if own == port
     }
     if not listeners:

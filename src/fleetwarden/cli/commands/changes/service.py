@@ -10,6 +10,7 @@ from fleetwarden.cli.commands.changes.action import SHORT, submit
 from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration
+from fleetwarden.domain.errors import Misconfigured
 
 REASON = "requested from the command line"
 Reason = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
@@ -110,10 +111,14 @@ def rollback(
             show_default=False,
         ),
     ] = None,
+    no_copy: Annotated[bool, typer.Option("--no-copy", help="Keep the data, and do not copy it first.")] = False,
     reason: Reason = REASON,
     wait: Wait = False,
     break_glass: BreakGlass = False,
 ) -> None:
     """Roll a service back to an earlier version."""
-    data = None if with_data is None else "restore" if with_data else "keep"
-    _propose(call, "rollback", service, reason, wait, break_glass, version=version, data=data)
+    if no_copy and with_data:
+        raise Misconfigured("--no-copy keeps the data, so it contradicts --with-data", hint="leave one of them out")
+    data = "restore" if with_data else "keep" if no_copy or with_data is not None else None
+    copy = False if no_copy else None
+    _propose(call, "rollback", service, reason, wait, break_glass, version=version, data=data, copy=copy)

@@ -2,7 +2,7 @@
 
 import sys
 from threading import Event
-from typing import Annotated
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
@@ -14,7 +14,15 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.images import with_image_id
-from fleetwarden.presentation.snapshots import in_units, left_out_of, size_of, state_of, taken_before, time_of
+from fleetwarden.presentation.snapshots import (
+    in_units,
+    left_out_of,
+    next_update_of,
+    size_of,
+    state_of,
+    taken_before,
+    time_of,
+)
 
 snapshots = group("snapshots", "list", "List, take, read, restore or remove the copies of a service's data.")
 SnapshotArgument = Annotated[str, typer.Argument(metavar="ID", help="The snapshot, from the list.")]
@@ -29,34 +37,72 @@ def _path(service: str) -> str:
 @snapshots.command("list")
 @connected
 def list_snapshots(call: Call, service: ServiceArgument) -> None:
-    """List a service's snapshots, the latest first."""
+    """List a service's snapshots, the latest first, and what its next update would copy."""
     body = call.plane().ask("GET", _path(service)).body
     if call.as_json:
         call.show_json(body)
-    elif not body["items"]:
-        call.screen.line(f"{service} has no snapshots. A deploy that stops it takes one of its volumes.")
+        return
+    if body["items"]:
+        _show_copies(call, service, body["items"])
     else:
-        from fleetwarden.domain.releases.names import short
+        call.screen.line(f"{service} has no snapshots.")
+    if (protection := body["next_update"]) is None:
+        return
+    call.screen.line("At its next update:")
+    for line in next_update_of(protection):
+        call.screen.line(line, indent=2)
+    if any(each["asks"] for each in protection["places"]):
+        call.screen.line(
+            f"To update it without those copies from now on: {call.command(f'snapshots accept {service}')}"
+        )
 
-        names = call.versions(service).get("version_names", {})
-        rows = [
-            (
-                each["id"],
-                time_of(each),
-                taken_before(each),
-                short(with_image_id(each["version"], each["definition"]), names),
-                size_of(each),
-                state_of(each),
-            )
-            for each in body["items"]
-        ]
-        call.screen.table(("ID", "TAKEN", "WHEN", "VERSION", "SIZE", "STATE"), rows)
-        for line in dict.fromkeys(line for each in body["items"] for line in left_out_of(each)):
-            call.screen.line(line)
-        if any(each.get("unique_writes") for each in body["items"]):
-            call.screen.line(
-                f"A copy with such writes is kept until you run: fleetwarden snapshots remove {service} ID"
-            )
+
+def _show_copies(call: Call, service: str, copies: list[dict[str, Any]]) -> None:
+    from fleetwarden.domain.releases.names import short
+
+    names = call.versions(service).get("version_names", {})
+    rows = [
+        (
+            each["id"],
+            time_of(each),
+            taken_before(each),
+            short(with_image_id(each["version"], each["definition"]), names),
+            size_of(each),
+            state_of(each),
+        )
+        for each in copies
+    ]
+    call.screen.table(("ID", "TAKEN", "WHEN", "VERSION", "SIZE", "STATE"), rows)
+    for line in dict.fromkeys(line for each in copies for line in left_out_of(each)):
+        call.screen.line(line)
+    if any(each.get("unique_writes") for each in copies):
+        call.screen.line(f"A copy with such writes is kept until you run: fleetwarden snapshots remove {service} ID")
+
+
+@snapshots.command("accept")
+@connected
+def accept(
+    call: Call,
+    services: Annotated[list[str] | None, typer.Argument(metavar="SERVICE...", help="The services.")] = None,
+    *,
+    every: Annotated[bool, typer.Option("--all", help="Every service whose next update would ask.")] = False,
+    undo: Annotated[bool, typer.Option("--undo", help="Make the updates of these services ask again.")] = False,
+) -> None:
+    """Let a service's updates always go ahead, although some of its data gets no copy. Only a new place asks again."""
+    if bool(services) == every or (every and undo):
+        hint = f"{call.command('status')} shows the services whose updates would ask"
+        raise Misconfigured("name the services, or else give --all without --undo", hint=hint)
+    plane = call.plane()
+    asked = {each["service"]: each["places"] for each in plane.get("/unprotected")["items"]} if every else {}
+    results = []
+    for name in services or asked:
+        path = f"/services/{quote(name, safe='')}/unprotected"
+        results.append(plane.delete(path) if undo else plane.post(path, {"places": asked[name]} if every else {}))
+    if call.as_json:
+        call.show_json({"items": results})
+        return
+    for result in results or [{"message": "No update asks about data without a copy"}]:
+        call.screen.line(f"{result['message']}.")
 
 
 @snapshots.command("take")

@@ -90,9 +90,18 @@ def show(call: Call, name: IdArgument) -> None:
 @approvals.command("approve", help="Same as grant.")
 @approvals.command("grant")
 @connected
-def grant(call: Call, names: IdsArgument = None, reason: ReasonOption = "", *, every: AllOption = False) -> None:
+def grant(
+    call: Call,
+    names: IdsArgument = None,
+    reason: ReasonOption = "",
+    *,
+    every: AllOption = False,
+    always: Annotated[
+        bool, typer.Option("--always", help="Also let later updates go ahead without a copy of the data that it names.")
+    ] = False,
+) -> None:
     """Approve a request. Policy and need are rechecked before it runs."""
-    _answer(call, _chosen(call, names, every=every), "approved", reason, several=every)
+    _answer(call, _chosen(call, names, every=every), "approved", reason, several=every, always=always)
 
 
 @approvals.command("deny", help="Same as reject.")
@@ -115,14 +124,15 @@ def _chosen(call: Call, names: list[str] | None, *, every: bool) -> list[int]:
     return list(dict.fromkeys(parse_id("A", name) for name in names))
 
 
-def _answer(call: Call, numbers: list[int], decision: str, reason: str, *, several: bool) -> None:
+def _answer(call: Call, numbers: list[int], decision: str, reason: str, *, several: bool, always: bool = False) -> None:
     """Vote on each approval.  A failure does not stop the others, but the exit code is 1."""
     client: PlaneClient = call.plane()
     several, results = several or len(numbers) > 1, list[dict[str, Any]]()
     for number in numbers:
         job = f"action_approval:{number}"
+        vote = {"job_id": job, "decision": decision, "reason": reason} | ({"always": True} if always else {})
         try:
-            results.append(client.post("/approvals/grant", {"job_id": job, "decision": decision, "reason": reason}))
+            results.append(client.post("/approvals/grant", vote))
         except FleetError as error:
             if not several:
                 raise

@@ -45,7 +45,7 @@ def overview(visit: Visit) -> Values:
     releases, quarantined = plane.versions.releases(caller, name), holds.quarantines_of(visit, name)
     snapshots = plane.components.snapshots.by_service(caller, name).get(name, ())
     update = plane.components.updates.operations.of(caller, [name]).get(name)
-    incident = _incident(visit, name)
+    incident, declared = _incident(visit, name), plane.fleet.declaration(name)
     needs = [*incident, *inbox.cards_of(name, CARDS_SHOWN)]
     running, held = _in_progress(visit, service), list(holds.holds_of(visit, service))
     if quarantined:
@@ -59,6 +59,7 @@ def overview(visit: Visit) -> Values:
         "running": running,
         "held": [*held, *updates.cards_of_service(visit, update)],
         "notes": _notes(service, quarantined, is_explained=bool(needs or running)),
+        "next_update": declared and plane.components.protection.of(declared, fresh=False),
         "versions": versions,
         "other_copies": [
             (each, [*copies.download_button(visit, name, each), *copies.restore_button(visit, service, each)])

@@ -1,5 +1,6 @@
 """The Updates page: releases in progress, available updates, and the past by day, one line for each application."""
 
+import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -60,6 +61,7 @@ def board(visit: Visit) -> Values:
         "checking": states.checking,
         "may_check": bool(states.updates) and caller.may_somewhere(Role.OPERATOR),
         "problems": list(_problems(states.updates))[:shown],
+        "unprotected": _questions(visit, shown),
         "running": [progress_card(visit, members) for members in running],
         **{
             name: [_card(visit, items[each[0].service], each) for each in found[:shown] if each[0].service in items]
@@ -71,6 +73,39 @@ def board(visit: Visit) -> Values:
         "days": formatting.by_day(rows, visit.status["at"], visit.zone),
         "next": past.next,
     }
+
+
+def _questions(visit: Visit, shown: int) -> list[Card]:
+    """A card for each service whose update would ask about data without a copy, and one that answers for them all."""
+    asked = visit.plane.components.protection.questions(visit.caller)["items"][:shown]
+    declared = ((each, visit.plane.fleet.declaration(each["service"])) for each in asked)
+    allowed = [each for each, service in declared if service and visit.caller.may(Role.APPROVER, service.group)]
+    found = [
+        Card(
+            id=f"unprotected-{each['service']}",
+            tone="warn",
+            icon="database",
+            title=f"{each['service']}: update without a copy?",
+            page=f"/services/{each['service']}",
+            lines=[each["text"]],
+            help_for=[each["text"]],
+            buttons=[_always("Always", [each])] if each in allowed else [],
+        )
+        for each in asked
+    ]
+    if allowed[1:]:
+        lines = ["Until you answer, each of these updates waits for approval."]
+        button = _always(f"Always, for these {len(allowed)}", allowed)
+        found.append(
+            Card(id="unprotected-all", icon="hand", title="Answer them together", lines=lines, buttons=[button])
+        )
+    return found
+
+
+def _always(label: str, questions: Sequence[Item]) -> Button:
+    places = json.dumps({each["service"]: each["places"] for each in questions})
+    about = "" if questions[1:] else questions[0]["service"]
+    return Button(label=label, form="/page/unprotected", fields={"places": places}, about=about)
 
 
 def _hold_of(update: Update) -> str:

@@ -27,7 +27,10 @@ IMAGES = "0.localhost/fleetwarden-helper"  # no registry has this name
 IMPORT_S = 120.0
 _PROGRAMS = MappingProxyType(  # the modules of each, in the order of their imports
     {
-        "copier": ("facts", "files", "folders", "copies", "copying", "restoring", "selection", "reading", "copier"),
+        "copier": (
+            *("facts", "files", "folders", "copies", "copying", "restoring"),
+            *("selection", "uncopied", "reading", "copier"),
+        ),
         "probe": ("facts", "postgresql", "probe"),
     }
 )

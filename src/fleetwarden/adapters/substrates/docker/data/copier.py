@@ -13,12 +13,13 @@ import msgspec
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.data.databases import PREFIX
 from fleetwarden.adapters.substrates.docker.data.places import Mount, location, mount_at, within
 from fleetwarden.adapters.substrates.docker.programs import facts
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import DISPOSABLE
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.protection.names import is_log_or_cache
+from fleetwarden.domain.protection.record import COMPANION_PREFIX, Cause, Protection
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.redaction import redact
 from fleetwarden.domain.rollout_state import Failed
@@ -34,6 +35,7 @@ _NOT_EXECUTABLE = (126, 127)
 _MASKED = (ROOT, "/proc/keys", "/proc/timer_list", "/proc/sched_debug", "/sys/firmware")  # these replace the engine's
 _CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "LEASE", "MKNOD", "SETFCAP")
 _WRITING_TASKS = ("stage", "take", "check_restore", "restore")  # the first three write to prove that a restore can
+_OF_RUNTIME = ("/run/", "/var/run/")  # there, a file system in memory has no data; /tmp may be one too, and have some
 _LOCATE = "import sys; sys.stdout.buffer.write(open('/proc/self/mountinfo', 'rb').read())"
 
 
@@ -41,8 +43,14 @@ class Sharing(Record):
     """Which parts of a snapshot's folders other containers can write to. Declared folders may have none."""
 
     declared: bool = True
-    shared: tuple[str, ...] = ()  # the folders of which only the databases are copied
-    excluded: tuple[str, ...] = ()  # the service's paths within its folders that belong to another container
+    shared: tuple[str, ...] = ()  # the folders of which a restore puts back only the databases
+    excluded: tuple[str, ...] = ()  # the service's paths within its folders that a restore leaves alone
+
+    @classmethod
+    def of(cls, record: Protection, *, declared: bool) -> Sharing:
+        return cls(
+            declared=declared, shared=record.named(Cause.SHARED_FOLDER), excluded=record.named(Cause.SHARED_PART)
+        )
 
 
 class Folder(Record):
@@ -63,7 +71,10 @@ class Folder(Record):
             "destination": self.mount.destination,
             "below": "" if below == "." else below,
             "shared": self.path in sharing.shared,
-            "database": self.path.startswith(PREFIX),
+            "database": self.path.startswith(COMPANION_PREFIX),
+            "disposable": not (sharing.declared or self.path.startswith(COMPANION_PREFIX))
+            and is_log_or_cache(self.path),
+            "volatile": bool(self.mount.volume) or self.mount.source.startswith(_OF_RUNTIME),
             "excluded": [posixpath.relpath(each, self.path) for each in excluded],
         }
 
@@ -75,6 +86,7 @@ class Job(Record):
     source: str = ""  # the copy to restore, compare or list
     earlier: str = ""  # the copy whose unchanged files a new one shares
     max_kb: int = 0
+    holds_room: bool = False  # the copy is to take the disk space for its restore
     verified: bool = False  # a check has just compared the source with its checksums
     repeats: int = 0  # how often a writer has disturbed this restore; each time, the data is set aside again
     mounted: tuple[str, ...] = ()  # the copier's paths that running containers have mounted on their own
@@ -99,8 +111,10 @@ class Report(Record):
 
     copied: int | None = None  # the size of the new copy in kB, once that is complete
     differing: int | None = None  # how many entries of the live data differ from the source
-    left_out: Mapping[str, str] = {}  # by path: the reason
-    changed: tuple[str, ...] = ()  # the paths that were left out, and have changed since
+    left_out: Mapping[str, str] = {}  # by path: why it is not simply copied and restored, as the value of a `Cause`
+    changed: tuple[str, ...] = ()  # the paths that were left out, and are not known to be unchanged
+    spared: tuple[str, ...] = ()  # the copied paths that differ, and that no restore puts back
+    holds_room: bool = False  # the new copy has taken the disk space for its restore
     evicted: tuple[str, ...] = ()  # the ids of the copies that were removed to make room
     folders: tuple[str, ...] = ()  # with their links resolved
     links: tuple[tuple[str, str], ...] = ()  # those that may lead out of the folders, each with its target
@@ -111,9 +125,6 @@ class Report(Record):
         """A file's name need not be valid UTF-8."""
         text = msgspec.json.decode(helper_containers.printable(printed))
         return msgspec.convert({key: text[key] for key in cls.__struct_fields__ if key in text}, cls)
-
-    def left_out_with(self, sharing: Sharing) -> dict[str, str]:
-        return dict(self.left_out) | dict.fromkeys(sharing.excluded, "foreign")
 
     def uncovered_link(self, service: Container) -> str:
         """Describe a link that leads to writable data outside the snapshot, or return ""."""

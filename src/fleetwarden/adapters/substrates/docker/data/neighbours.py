@@ -1,4 +1,4 @@
-"""The containers of an engine that can reach one service's data: its writers, and those that mount a part of it."""
+"""The containers of an engine that can reach one service's data now: its writers, and those that mount a part of it."""
 
 from collections.abc import Iterator, Sequence
 
@@ -9,6 +9,7 @@ from fleetwarden.adapters.substrates.docker.data.places import Mount, Places, lo
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.configuration import ANONYMOUS_VOLUME
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.domain.protection.layout import within
 
 CHECKS = ("fleetwarden-check-", "fleetwarden-locate-")  # of any snapshot; they change no data
 
@@ -23,37 +24,41 @@ class Neighbours:
         self, endpoint: Endpoint, own: Container, paths: Sequence[str], places: Places, ignored: Sequence[str]
     ) -> None:
         self._endpoint, self._places, self._ignored = endpoint, places, ignored
-        self._own_mounts = [mount for path in paths if (mount := mount_at(own, path)) is not None]
+        self._mounts = {path: mount for path in paths if (mount := mount_at(own, path)) is not None}
         self._plane = own_container_id()  # it may have the folder of all Compose projects mounted
         self._folders = {path: place for path in paths if (place := location(own, path))}
+        self._names = {*(each.source for each in self._mounts.values()), *places.resolved}
 
     def writers(self, sharing: Sharing, is_member: IsMember, *, stopped_too: bool = False) -> list[Container]:
-        """Return the containers that can write to the data, but for outsiders in the parts that are known as theirs."""
-        exclusive = [place for path, place in self._folders.items() if path not in sharing.shared]
+        """Return the containers that can write to the data, but for outsiders in the parts that are known as shared.
 
-        def can_write(container: Container) -> bool:
-            sources = [each.source for each in self._mounts(container) if each.writable]
-            if is_member(container):
-                return any(self._places.overlaps(source, self._folders.values()) for source in sources)
-            outside = (each for each in sources if set(self._inner(each)).isdisjoint(sharing.excluded))
-            return any(self._places.overlaps(source, exclusive) for source in outside)
-
-        return list(filter(can_write, self._containers(stopped_too=stopped_too)))
-
-    def sharing(self, is_member: IsMember) -> Sharing:
-        """Divide the data with the running outsiders that can write to it.
-
-        A part that an outsider mounts on its own is that outsider's. A folder that it can write to whole is shared.
+        An outsider that mounts a folder around the service's mount is a tool, and no writer.
         """
-        outsiders = (each for each in self._containers() if not is_member(each))
-        sources = {mount.source for each in outsiders for mount in self._mounts(each) if mount.writable}
-        shared = (
-            path
-            for path, place in self._folders.items()
-            if any(self._places.overlaps(each, [place]) and not self._places.relative(each, place) for each in sources)
-        )
-        excluded = {path for source in sources for path in self._inner(source)}
-        return Sharing(declared=False, shared=tuple(shared), excluded=tuple(sorted(excluded)))
+
+        def can_write(container: Container, mount: Mount) -> bool:
+            if is_member(container):
+                return self._places.overlaps(mount.source, self._folders.values())
+            if not set(self._inner(mount.source)).isdisjoint(sharing.excluded):
+                return False
+            exclusive = (path for path in self._folders if path not in sharing.shared)
+            reached = (path for path in exclusive if self._places.overlaps(mount.source, [self._folders[path]]))
+            return any(not self._places.relative(self._mounts[path].source, mount.source) for path in reached)
+
+        near = ((each, mount) for each, mount in self._near(stopped_too=stopped_too) if mount.writable)
+        return list({each.id: each for each, mount in near if can_write(each, mount)}.values())
+
+    def aliases(self) -> dict[str, str]:
+        """Return, for each mounted source that is one of the folders or a part of it, its name within that folder."""
+        found = {}
+        for source in {mount.source for _, mount in self._near()} if self._places.resolved else ():
+            for folder in self._folders.values():
+                if within(source, folder) or not self._places.overlaps(source, [folder]):
+                    continue
+                if way := self._places.relative(source, folder):
+                    found[source] = f"{folder}/{way}"
+                elif not self._places.relative(folder, source):
+                    found[source] = folder
+        return found
 
     def _inner(self, source: str) -> list[str]:
         """Return the service's paths for a place of the host that lies within its folders."""
@@ -62,21 +67,22 @@ class Neighbours:
 
     def mounted_below(self, mount: Mount) -> Iterator[tuple[str, str]]:
         """Yield each relative path below this mount that a running container has mounted, and the container's name."""
-        for container in self._containers():
-            for each in self._mounts(container):
-                if path := self._places.relative(each.source, mount.source):
-                    yield path, container.name
+        for container, each in self._near():
+            if path := self._places.relative(each.source, mount.source):
+                yield path, container.name
 
     def mounts_to_locate(self) -> list[Mount]:
         """The service's data mounts, and each local mount of a running container that might be the same place."""
-        running = (each for container in self._containers() for each in self._mounts(container))
-        candidates = filter(_may_be_an_alias, running)
-        return list({each.source: each for each in (*candidates, *self._own_mounts)}.values())
+        running = (each for container in self._containers() for each in mounts_of(container))
+        candidates = (each for each in running if _may_be_an_alias(each) and not each.is_top_level)
+        return list({each.source: each for each in (*candidates, *self._mounts.values())}.values())
 
-    def _mounts(self, container: Container) -> list[Mount]:
-        """A top-level folder of the host counts only if the service mounts it too."""
-        own = {each.source for each in self._own_mounts}
-        return [each for each in mounts_of(container) if each.source in own or not each.is_top_level]
+    def _near(self, *, stopped_too: bool = False) -> Iterator[tuple[Container, Mount]]:
+        """Yield the mounts that may overlap the data. It is cheap for all others, since a rollout repeats it."""
+        for container in self._containers(stopped_too=stopped_too):
+            for mount in mounts_of(container):
+                if any(within(mount.source, name) or within(name, mount.source) for name in self._names):
+                    yield container, mount
 
     def _containers(self, *, stopped_too: bool = False) -> Iterator[Container]:
         for entry in self._endpoint.listed:

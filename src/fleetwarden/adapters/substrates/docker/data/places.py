@@ -7,6 +7,7 @@ place several such paths, so the kernel's table of mounts decides.
 import json
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import lru_cache
 from pathlib import PurePosixPath
 
 from fleetwarden.adapters.substrates.docker.client.engine import Json
@@ -14,6 +15,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.records import Record
 
 _TOP_LEVEL_PARTS = 2  # of a path such as /srv
+CONTAINERS_CACHED = 512
 _ESCAPED = re.compile(r"\\([0-7]{3})")
 
 
@@ -29,7 +31,7 @@ class Mount(Record):
 
     @property
     def source(self) -> str:
-        return str(PurePosixPath(self.root, self.subpath))
+        return str(PurePosixPath(self.root, self.subpath)) if self.subpath else self.root.rstrip("/") or "/"
 
     @property
     def holds_data(self) -> bool:
@@ -52,8 +54,13 @@ class Mount(Record):
         return {"Type": "volume", "Source": self.volume, "VolumeOptions": options, **common}
 
 
-def mounts_of(container: Container) -> list[Mount]:
-    body = json.loads(container.inspection)
+def mounts_of(container: Container) -> Sequence[Mount]:
+    return _mounts_in(container.inspection)
+
+
+@lru_cache(maxsize=CONTAINERS_CACHED)
+def _mounts_in(inspection: bytes) -> Sequence[Mount]:
+    body = json.loads(inspection)
     declared = body["HostConfig"].get("Mounts") or ()
     subpaths = {
         str(PurePosixPath(each["Target"])): (each.get("VolumeOptions") or {}).get("Subpath") for each in declared

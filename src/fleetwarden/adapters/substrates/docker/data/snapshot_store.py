@@ -66,3 +66,9 @@ def remove_files(engine: Engine, snapshots: Sequence[str], image: str = "") -> N
         run_copier(
             engine, f"remove-{snapshots[0]}", copier.copier_request(image, "remove", job, {"store": STORE}), REMOVE_S
         )
+
+
+def free_room(engine: Engine, snapshots: Sequence[str], image: str = "") -> None:
+    """Give back the disk space that these copies hold for their restores. Raises EngineError."""
+    job, image = copier.Job(expendable=tuple(snapshots)), image or helper_containers.helper_image(engine)
+    run_copier(engine, f"free-{snapshots[0]}", copier.copier_request(image, "free", job, {"store": STORE}), REMOVE_S)

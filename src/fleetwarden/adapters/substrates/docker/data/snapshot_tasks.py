@@ -1,6 +1,7 @@
 """Run the check, the copy and the restore of one rollout's data, read their results, and clean up after them."""
 
-from collections.abc import Iterator, Mapping, Sequence
+import json
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from threading import Thread
@@ -13,7 +14,7 @@ from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
-from fleetwarden.adapters.substrates.docker.data.databases import service_in
+from fleetwarden.adapters.substrates.docker.data.companions import Companions, server_in, service_of
 from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.neighbours import Neighbours
 from fleetwarden.adapters.substrates.docker.data.places import (
@@ -26,87 +27,95 @@ from fleetwarden.adapters.substrates.docker.data.places import (
     within,
     writable_mounts,
 )
-from fleetwarden.adapters.substrates.docker.programs.selection import IN_USE, SHARED
+from fleetwarden.adapters.substrates.docker.data.snapshot_plan import SnapshotPlan
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.state import CopyFacts
-from fleetwarden.domain.actions import Kind, Revision
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import image_in
 from fleetwarden.domain.lifecycles import DataState
-from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.rollout_state import Failed, Rollout, Task
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import REPEATS, Data, Occasion, Run, Snapshot, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, Data, Occasion, Run, Snapshot, snapshot_id
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
 LOCATE = "locate"  # the first container of a check
-_OF_NEIGHBOURS = frozenset({"foreign", SHARED, IN_USE})  # reasons for which a path is left out
-WAYS_ON = "to update it without a copy, set rollout.snapshot: off"
-
-
-def is_member(operation: Operation, container: Container) -> bool:
-    """Whether a container belongs to the service, or to another one that stops with it."""
-    application = application_of(operation.call.request)
-    members = () if application is None else application.members
-    selectors = {operation.spec.selector, *(each.workload for each in members if each.stepped)}
-    return any(each.selector in selectors for each in labels.specs_of(container.name, container.labels))
+ROOM_HELD: Micros = 1_800 * SECOND  # after the copy, so that it also covers the watch
 
 
 class SnapshotTasks:
-    """For one view or step. `own` has the data at `paths`, and `source` is the snapshot that a restore would take.
-
-    `old` are the containers that the rollout has not replaced. `databases` stop with the service, and `left_out` says
-    why its other databases have no copy.
-    """
+    """For one view or step. `own` is a container of the service, and `old` are those that have not been replaced."""
 
     def __init__(
         self,
         operation: Operation,
         rollout: Rollout,
+        plan: SnapshotPlan,
         own: Container,
         old: Sequence[Container],
-        paths: Sequence[str],
-        source: str,
-        databases: Sequence[Container] = (),
-        left_out: Mapping[str, str] = {},
+        companions: Companions,
     ) -> None:
-        self._operation, self._rollout, self._own, self._old = operation, rollout, own, old
-        self._paths, self._source = paths, source
+        self._operation, self._rollout, self._plan, self._companions = operation, rollout, plan, companions
+        self._own, self._old = companions.with_their_mounts(own), old
+        self._paths, self._source, self._deploys = plan.paths, plan.source, plan.deploys
         self._endpoint, self._engine, self._key = operation.endpoint, operation.engine, operation.call.key
         self._block = operation.call.service.rollout.snapshot or SnapshotBlock()
-        self._deploys = operation.call.request.kind == Kind.DEPLOY
-        self._first = Task.COPY if self._deploys else Task.RESTORE  # the task that the check precedes
-        self._database_ids, self._left_out = {each.id for each in databases}, left_out
+        self._first = plan.task or Task.COPY  # the task that the check precedes
+        self._copies, self._puts_back = self._first is Task.COPY, PUT_BACK in rollout.evidence
+        self._ways_on = "to update it without a copy, set rollout.snapshot: off"
+        if not self._deploys:
+            self._ways_on = "to roll back without a copy, add --no-copy"
 
     def _is_member(self, container: Container) -> bool:
-        return container.id in self._database_ids or is_member(self._operation, container)
+        return any(each.id == container.id for each in self._companions.containers) or self._plan.is_member(container)
+
+    def _id(self, task: Task) -> str:
+        """Return the id of the copy that a task makes. A restore that is put back sets the data aside once more."""
+        return snapshot_id(f"{self._key} back" if self._puts_back else self._key, task)
 
     # Results
+
+    @cached_property
+    def protection(self) -> Protection:
+        """The plan's record, with what the locator and the copier have found."""
+        record = self._plan.record_with(self._neighbours.aliases() if self._helpers[LOCATE] else {})
+        ended = (task for task in Task if (helper := self._helpers[task]) is not None and helper.state == "exited")
+        for task in ended:
+            record = record.with_findings(self._report(task).left_out)
+        return record
 
     def added_to(self, data: Data) -> Data:
         writers = self._writers()
         unused = self._unfinished and self._engine.find(f"/volumes/{self._unfinished}")
         runs = {Task.CHECK: self._check(), Task.COPY: self._run_of(Task.COPY), Task.RESTORE: self._restore()}
-        restored = self._report(Task.RESTORE) if runs[Task.RESTORE].state is JobState.ENDED else None
-        return replace(
+        data = replace(
             data,
             runs=runs,
             paths=tuple(self._paths),
-            uncovered=data.uncovered or bool(restored and restored.changed) or self._job_had_shared_data(),
             obstacle="" if self._rollout.stopped else self._obstacle(writers),
             writer=next((each.name for each in writers), ""),
             tidy=not (any(self._helpers.values()) or unused or self._facts(Task.RESTORE).locked),
-            set_aside=None if restored is None or self._rollout.evidence.get(REPEATS) else restored.differing,
-            caveats=() if restored is None else tuple(self._caveats(restored)),
+            rejected_by="" if self._copies else self._rejecting_server(),
         )
+        if runs[Task.RESTORE].state is not JobState.ENDED:
+            return data
+        report = self._report(Task.RESTORE)
+        set_aside = None if self._rollout.evidence.get(REPEATS) else report.differing
+        caveats = tuple(self._caveats(report))
+        return replace(data, set_aside=set_aside, changed=report.changed, spared=report.spared, caveats=caveats)
 
-    def _job_had_shared_data(self) -> bool:
-        """Whether a job has run beside data that has no copy, and whose changes cannot be told from a neighbour's."""
-        return bool(self._rollout.jobs) and not _OF_NEIGHBOURS.isdisjoint(self._facts(Task.COPY).left_out.values())
+    def _rejecting_server(self) -> str:
+        """Return a server that has had another image since the snapshot, and has exited on the restored files."""
+        failed = () if self._puts_back else self._companions.failed_starts()
+        images = volumes.images_in(self._source_volume or {}) if failed else {}
+        changed = (each for each in failed if images.get(service_of(each), each.image_id) != each.image_id)
+        return next(map(service_of, changed), "")
 
     def _name(self, task: str) -> str:
-        return volumes.task_name(task, snapshot_id(self._key, Task.CHECK if task == LOCATE else Task(task)))
+        return volumes.task_name(task, self._id(Task.CHECK if task == LOCATE else Task(task)))
 
     @cached_property
     def _helpers(self) -> dict[str, Container | None]:
@@ -118,15 +127,17 @@ class SnapshotTasks:
 
     def _facts(self, task: Task) -> CopyFacts:
         """Those of the copy that a task makes."""
-        return self._endpoint.state.copy_facts(self._operation.spec.selector, snapshot_id(self._key, task))
+        return self._endpoint.state.copy_facts(self._operation.spec.selector, self._id(task))
 
     def _record(self, task: Task, **facts: object) -> None:
-        self._endpoint.state.record_copy(self._operation.spec.selector, snapshot_id(self._key, task), **facts)
+        self._endpoint.state.record_copy(self._operation.spec.selector, self._id(task), **facts)
 
     def _run_of(self, task: str) -> Run:
         run = copier.run_of(self._engine, self._helpers[task])
-        holds_update = run.failure and task != Task.RESTORE and self._deploys and not self._block.paths
-        return replace(run, failure=f"{run.failure} ({WAYS_ON})") if holds_update else run
+        holds_update = (
+            run.failure and task != Task.RESTORE and self._copies and not (self._deploys and self._block.paths)
+        )
+        return replace(run, failure=f"{run.failure} ({self._ways_on})") if holds_update else run
 
     def _check(self) -> Run:
         """The locator runs first. The check is absent after it, so that the rollout starts the task once more."""
@@ -154,12 +165,6 @@ class SnapshotTasks:
         """Describe each thing that the restore could not bring back."""
         if missing := [path for path in self._paths if path not in self._paths_in(self._source_folders)]:
             yield f"the snapshot lacks {listed(missing)}, which was not restored"
-        if report.changed:
-            yield f"{listed(list(report.changed))} had no copy, and has changed since the update"
-        left_out = self._endpoint.state.copy_facts(self._operation.spec.selector, self._source).left_out
-        named = {*report.changed, *(self._left_out if self._deploys else ())}  # a failed deploy names its databases
-        if others := [path for path in left_out if path not in named]:
-            yield f"{listed(others)} had no copy, and was left as it is"
         if report.cut:
             parts = self._mounted_parts(copier.folders_of(self._own, self._source_folders))
             if names := sorted({name for path, name in parts if path in report.cut}):
@@ -172,7 +177,7 @@ class SnapshotTasks:
         for path in self._paths:
             if (mount := mount_at(self._own, path)) is None:
                 return f"{path} is in no writable volume or bind mount: correct rollout.snapshot"
-            replicas = () if service_in(path) else self._old
+            replicas = () if server_in(path) else self._old
             if any(location(each, path) != location(self._own, path) for each in replicas):
                 return f"each replica has its own {path}, which a snapshot cannot hold: use a named volume"
             inner = (
@@ -204,20 +209,20 @@ class SnapshotTasks:
     def _writers(self, *, stopped_too: bool = False) -> list[Container]:
         return self._neighbours.writers(self._sharing, self._is_member, stopped_too=stopped_too)
 
-    @cached_property
+    @property
     def _source_volume(self) -> Json | None:
-        return self._engine.find(f"/volumes/{volumes.volume_name(self._source)}")
+        return self._plan.source_volume
 
     @cached_property
     def _sharing(self) -> copier.Sharing:
         """It is fixed when the snapshot begins. A restore also spares the parts that outsiders have mounted since."""
+        present = copier.Sharing.of(self.protection, declared=bool(self._block.paths))
         if self._source_volume is None:
-            is_automatic = self._deploys and not self._block.paths
-            return self._neighbours.sharing(self._is_member) if is_automatic else copier.Sharing()
+            return present
         stored = volumes.sharing_in(self._source_volume)
-        if self._deploys or stored.declared:
+        if self._copies or stored.declared:
             return stored
-        return replace(stored, excluded=(*stored.excluded, *self._neighbours.sharing(self._is_member).excluded))
+        return replace(stored, excluded=(*stored.excluded, *present.excluded))
 
     @cached_property
     def _source_folders(self) -> list[str]:
@@ -243,7 +248,7 @@ class SnapshotTasks:
         except EngineError as error:
             if error.status is None:
                 raise
-            raise Refused(f"{error} ({WAYS_ON})" if self._deploys else str(error)) from error
+            raise Refused(f"{error} ({self._ways_on})" if self._copies else str(error)) from error
         if task is Task.CHECK and self._run_of(LOCATE).state is not JobState.ENDED:
             self._start(LOCATE, copier.locator_request(image, self._existing_mounts()))
             return
@@ -262,18 +267,19 @@ class SnapshotTasks:
     def _job(self, made: Task, folders: Sequence[copier.Folder]) -> copier.Job:
         job = copier.Job(
             max_kb=self._block.max_mb * 1024,
-            verified=not self._deploys,
+            verified=not self._copies,
             repeats=int(self._rollout.evidence.get(REPEATS, 0)),
             mounted=tuple(sorted({path for path, _ in self._mounted_parts(folders)})),
         )
         if made is Task.RESTORE:
             return job
         stored = volumes.all_snapshots(self._engine)
-        self._record_spared(stored.get(self._operation.spec.selector, ()))
+        self._record_spared(stored.get(self._operation.spec.selector, ()) if self._deploys else ())
         others = (each for each in stored.get(self._operation.spec.selector, ()) if each.id != self._source)
         return replace(
             job,
             earlier=volumes.latest_folder(others),
+            holds_room=self._deploys,
             known=tuple(each.id for own in stored.values() for each in own),
             expendable=tuple(volumes.expendable(self._endpoint, stored, {self._source, *self._rollout.spared})),
         )
@@ -297,14 +303,21 @@ class SnapshotTasks:
         replaced, folders = task is Task.RESTORE, self._source_folders
         revision = self._last_writer() if replaced else self._own.revision
         now, paths = self._endpoint.clock.now(), self._paths_in(folders)
-        snapshot = volumes.new_snapshot(
-            snapshot_id(self._key, task), revision, paths, now, Occasion.RESTORE if replaced else Occasion.DEPLOY
-        )
-        image = image_in(revision.definition) if replaced else ""
+        occasion = Occasion.RESTORE if replaced else Occasion.DEPLOY if self._deploys else Occasion.ROLLBACK
+        snapshot = volumes.new_snapshot(self._id(task), revision, paths, now, occasion)
+        image = "" if occasion is Occasion.DEPLOY else image_in(revision.definition)
         self._record(task, complete=self._facts(task).size_kb is not None, image=image)
         if (existing := self._engine.find(f"/volumes/{snapshot.volume}")) is not None:
             return existing
         description = volumes.description(snapshot, self._operation.spec, folders, self._sharing, store)
+        images = {service_of(each): each.image_id for each in self._companions.servers}
+        description["Labels"][volumes.IMAGES] = json.dumps(images)
+        try:
+            return self._operation.write("/volumes/create", description)
+        except Refused:
+            if not self._endpoint.state.copy_facts(self._operation.spec.selector, self._source).room_until:
+                raise
+        snapshot_store.free_room(self._engine, [self._source], self._block.image)  # the release has filled the disk
         return self._operation.write("/volumes/create", description)
 
     def _last_writer(self) -> Revision:
@@ -353,8 +366,9 @@ class SnapshotTasks:
         elif task != Task.CHECK:
             report = self._report(Task(task))
             if report.copied is not None or (helper.state == "exited" and not helper.exit_code):
-                left_out = report.left_out_with(self._sharing) | dict(self._left_out)
-                self._record(Task(task), complete=True, size_kb=report.copied, left_out=left_out)
+                room_until = self._endpoint.clock.now() + ROOM_HELD if report.holds_room else 0
+                facts = {"size_kb": report.copied, "left_out": self.protection.without_copy, "room_until": room_until}
+                self._record(Task(task), complete=True, **facts)
         self._operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
 
     @property
@@ -362,7 +376,7 @@ class SnapshotTasks:
         """The volume that a halted rollout has not filled, or ""."""
         rollout = self._rollout
         needed = rollout.halt is None or self._first in rollout.tasks or rollout.data is DataState.RESTORING
-        return "" if needed else volumes.volume_name(snapshot_id(self._key, self._first))
+        return "" if needed else volumes.volume_name(self._id(self._first))
 
     def tidy(self) -> None:
         operation, rollout = self._operation, self._rollout
@@ -375,11 +389,12 @@ class SnapshotTasks:
         if has_restored:
             self._endpoint.state.record_copy(operation.spec.selector, self._source, unrestored=False)
         nothing_differed = has_restored and self._report(Task.RESTORE).differing == 0
-        if restore.how in (Failed.NO_SOURCE, Failed.UNTOUCHED) or (
-            nothing_differed and REPEATS not in rollout.evidence
+        has_no_new_writes = (nothing_differed or (has_restored and self._puts_back)) and REPEATS not in rollout.evidence
+        if restore.how in (Failed.NO_SOURCE, Failed.UNTOUCHED) or has_no_new_writes:
+            worthless.add(volumes.volume_name(self._id(Task.RESTORE)))
+        for restored in (
+            each for each in own if each.id == self._source and Task.RESTORE in rollout.tasks and not self._puts_back
         ):
-            worthless.add(volumes.volume_name(snapshot_id(self._key, Task.RESTORE)))
-        for restored in (each for each in own if each.id == self._source and Task.RESTORE in rollout.tasks):
             JobResets(operation, self._own).reset_since(restored.at)
         for task, helper in self._helpers.items():
             if helper is not None:
@@ -405,7 +420,7 @@ class SnapshotTasks:
 
     def _expired(self, stored: Sequence[Snapshot]) -> list[Snapshot]:
         """Old copies go only after a new one is complete, and never one that is needed or has unique writes."""
-        if Task.COPY not in self._rollout.tasks:
+        if not self._deploys or Task.COPY not in self._rollout.tasks:
             return []
         selector, needed = self._operation.spec.selector, {self._source, *self._rollout.spared}
         ordinary = volumes.ordinary(self._endpoint, selector, stored)

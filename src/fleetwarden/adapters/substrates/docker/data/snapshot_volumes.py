@@ -29,6 +29,7 @@ from fleetwarden.domain.rollouts.snapshots import Occasion, Snapshot
 DETAILS = f"{LABEL}.details"
 FOLDERS = f"{LABEL}.folders"  # the paths whose copies are 1, 2, … in the volume
 SHARING = f"{LABEL}.sharing"
+IMAGES = f"{LABEL}.images"  # the image ids of the servers whose data it has, by Compose service
 
 
 def volume_name(snapshot: str) -> str:
@@ -56,6 +57,10 @@ def description(snapshot: Snapshot, spec: DockerSpec, folders: Sequence[str], sh
     marks = {LABEL: spec.selector, DETAILS: json.dumps(details), FOLDERS: json.dumps(folders)}
     marks |= {SHARING: msgspec.json.encode(sharing).decode(), snapshot_store.STORED: snapshot.id}
     return {"Name": snapshot.volume, "Labels": marks, "DriverOpts": snapshot_store.options_for(store, snapshot.id)}
+
+
+def images_in(volume: Json) -> Mapping[str, str]:
+    return dict(json.loads((volume.get("Labels") or {}).get(IMAGES, "{}")))
 
 
 def sharing_in(volume: Json) -> Sharing:
@@ -114,7 +119,7 @@ def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
 
 def is_kept(endpoint: Endpoint, selector: str, snapshot: Snapshot) -> bool:
     """Whether only a person may remove it, since it may hold writes that exist nowhere else."""
-    is_latest_data = snapshot.occasion in (Occasion.RESTORE, Occasion.CRASH)
+    is_latest_data = snapshot.occasion in (Occasion.RESTORE, Occasion.ROLLBACK, Occasion.CRASH)
     return is_latest_data or endpoint.state.copy_facts(selector, snapshot.id).unrestored
 
 

@@ -12,15 +12,15 @@ from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError, Json
 from fleetwarden.adapters.substrates.docker.data import archives, copier, snapshot_store
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes as volumes
-from fleetwarden.adapters.substrates.docker.data.default_paths import data_paths
-from fleetwarden.adapters.substrates.docker.data.neighbours import Neighbours
-from fleetwarden.adapters.substrates.docker.data.places import Places, folders_to_copy, within
+from fleetwarden.adapters.substrates.docker.data.places import folders_to_copy, within
+from fleetwarden.adapters.substrates.docker.data.protection_facts import of_own_folders
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.docker.workloads.container import Container
+from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import Vanished
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.rollouts.snapshots import Listing, Occasion, Snapshot, StoredFile
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
@@ -38,10 +38,10 @@ class StoredCopies:
     def _image(self) -> str:
         return self._block.image or helper_containers.helper_image(self._engine)
 
-    def _container(self) -> Container:
+    def _replicas(self) -> Sequence[Replica]:
         if not (replicas := self._endpoint.replicas_of(self._spec)):
             raise NotFound(self._endpoint.not_found(self._spec))
-        return replicas[0].settled
+        return replicas
 
     def _volume(self, snapshot: str) -> Json:
         if (volume := self._engine.find(f"/volumes/{volumes.volume_name(snapshot)}")) is None:
@@ -50,14 +50,14 @@ class StoredCopies:
 
     def take(self, snapshot: str) -> None:
         """Begin a copy beside the running service. Raises Refused if it has no data."""
-        request, sharing = self._prepare(snapshot, Occasion.REQUEST)
-        Thread(target=self._take, args=(snapshot, request, sharing), name="docker-copy", daemon=True).start()
+        request, record = self._prepare(snapshot, Occasion.REQUEST)
+        Thread(target=self._take, args=(snapshot, request, record), name="docker-copy", daemon=True).start()
 
     def take_after_crash(self, snapshot: str, crash: Vanished) -> None:
         """Copy the data of a container that has exited, and wait for that. Raises Refused if it has no data."""
-        request, sharing = self._prepare(snapshot, Occasion.CRASH)
+        request, record = self._prepare(snapshot, Occasion.CRASH)
         self._endpoint.state.record_copy(self._spec.selector, snapshot, crash=crash)
-        self._take(snapshot, request, sharing)
+        self._take(snapshot, request, record)
 
     def remove(self, snapshot: str) -> None:
         for stored in volumes.snapshots(self._engine, self._spec):
@@ -65,14 +65,13 @@ class StoredCopies:
                 volumes.remove(self._endpoint, self._spec.selector, stored, self._block.image)
         self._endpoint.state.forget_copies(self._spec.selector, [snapshot])
 
-    def _prepare(self, snapshot: str, occasion: Occasion) -> tuple[Json, copier.Sharing]:
+    def _prepare(self, snapshot: str, occasion: Occasion) -> tuple[Json, Protection]:
         """Create the volume of a copy, and return the request for its copier."""
-        own = self._container()
-        paths = folders_to_copy(own, self._block.paths or data_paths(own))
-        if not paths:
+        replicas = self._replicas()
+        own, record = replicas[0].settled, of_own_folders(self._endpoint, self._service, replicas)
+        if not (paths := folders_to_copy(own, record.paths)):
             raise Refused(f"{self._service.name} has no volume or bind mount with data", code="no_data")
-        neighbours = Neighbours(self._endpoint, own, paths, Places({}), ())
-        sharing = copier.Sharing() if self._block.paths else neighbours.sharing(self._is_of_application(own))
+        sharing = copier.Sharing.of(record, declared=bool(self._block.paths))
         stored, store = volumes.all_snapshots(self._engine), snapshot_store.ensure_store(self._engine)
         job = copier.Job(
             target=f"store/{snapshot}",
@@ -87,34 +86,38 @@ class StoredCopies:
         self._endpoint.state.record_copy(self._spec.selector, snapshot, complete=False)
         body = volumes.description(described, self._spec, paths, sharing, store)
         self._engine.write("POST", "/volumes/create", body, {}, READ_TIMEOUT_S)
-        return request, sharing
+        return request, record
 
-    def _take(self, snapshot: str, request: Json, sharing: copier.Sharing) -> None:
+    def _take(self, snapshot: str, request: Json, record: Protection) -> None:
         state, selector = self._endpoint.state, self._spec.selector
         try:  # as a check, it counts as no writer of the data
             report = copier.Report.of(snapshot_store.run_copier(self._engine, f"check-{snapshot}", request, TAKE_S))
         except EngineError as error:
             state.record_copy(selector, snapshot, failure=str(error))
         else:
-            left_out = report.left_out_with(sharing)
+            left_out = record.with_findings(report.left_out).without_copy
             state.record_copy(selector, snapshot, complete=True, size_kb=report.copied, left_out=left_out)
 
-    def _is_of_application(self, own: Container) -> copier.IsMember:
-        """Its Compose project's containers of the same image, which an update would stop with it."""
-        project = {each.id for found in self._endpoint.project_of(own).values() for each in found}
-        return lambda each: each.id == own.id or (each.id in project and each.image_id == own.image_id)
+    def free_room(self, snapshots: Sequence[str]) -> str:
+        """Give back the disk space that these copies hold for their restores. If that fails, a later copy does it."""
+        for snapshot in snapshots:
+            self._endpoint.state.record_copy(self._spec.selector, snapshot, room_until=0)
+        with suppress(EngineError):
+            snapshot_store.free_room(self._engine, snapshots, self._block.image)
+        return ""
 
-    def equals(self, snapshot: str) -> bool:
-        """Whether the live data is known to equal a snapshot. This never raises."""
+    def harmless_changes(self, snapshot: str) -> tuple[str, ...] | None:
+        """See `SnapshotKeeper`. A snapshot that has a server's data is never known to equal that data."""
         with suppress(EngineError, NotFound, Refused):
-            own, volume = self._container(), self._volume(snapshot)
+            own, volume = self._replicas()[0].settled, self._volume(snapshot)
             source, mounted = snapshot_store.place_of(volume, "from")
             folders = copier.folders_of(own, volumes.folders_in(volume, own, ()))
             job, sharing = copier.Job(source=source), volumes.sharing_in(volume)
             request = copier.copier_request(self._image(), "compare", job, mounted, folders, sharing)
             facts = snapshot_store.run_copier(self._engine, f"compare-{snapshot}", request, COMPARE_S)
-            return bool(folders) and facts.get("differing") == 0
-        return False
+            report = copier.Report.of(facts)
+            return (*report.changed, *report.spared) if folders and report.differing == 0 else None
+        return None
 
     def _folders(self, snapshot: Snapshot) -> Sequence[str]:
         return volumes.recorded_folders(self._volume(snapshot.id)) or snapshot.paths

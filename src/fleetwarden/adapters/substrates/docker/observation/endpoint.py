@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from threading import Lock
+from typing import NamedTuple
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
@@ -31,6 +32,8 @@ from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, is_crash_lo
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Inactive, InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.protection.layout import Examination, Host
+from fleetwarden.domain.protection.record import Protection
 from fleetwarden.ports.system import Clock
 
 ROLLING_S = 15.0
@@ -39,6 +42,15 @@ PROBE_OVERLAP: Micros = 2 * SECOND  # a probe that began just before a stop sign
 COMPOSE_UP: Micros = 300 * SECOND
 COMPOSE_STEP: Micros = 15 * SECOND  # for Compose to go on after it has created a container or a job has ended
 FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two restarts an hour
+
+
+class KnownLayout(NamedTuple):
+    """What `data.layout` has last made of the list of containers, and the records that were decided from that."""
+
+    host: Host
+    listed: Sequence[Listed] | None
+    states: Mapping[str, object]  # by container id: what a description depends on and may change
+    records: dict[object, Protection]
 
 
 class Endpoint:
@@ -69,6 +81,9 @@ class Endpoint:
         self.absent_copies: dict[str, dict[str, float]] = {}  # by selector and id: since when one lacks its volume
         self.resolving: dict[str, bool] = {}  # by selector: its latest observation lacked its Compose files
         self.sharers: dict[str, str] = {}  # by selector: a container that shares a namespace with it
+        self.sets: dict[str, str] = {}  # by the selector of each service that follows a registry: its set, or ""
+        self.layout = KnownLayout(Host(()), None, {}, {})
+        self.examined: dict[str, tuple[str, Mapping[str, Examination]]] = {}  # by selector, with the key of its rollout
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self._with_health, self.state.version_of)
         self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 
-from fleetwarden.adapters.substrates.docker.programs import files, selection
+from fleetwarden.adapters.substrates.docker.programs import files, selection, uncopied
 from fleetwarden.adapters.substrates.docker.programs.copies import Copy
 from fleetwarden.adapters.substrates.docker.programs.copying import Pass
 from fleetwarden.adapters.substrates.docker.programs.facts import (
@@ -29,7 +29,8 @@ from fleetwarden.adapters.substrates.docker.programs.selection import Survey, fr
 STORE = "store"
 ORPHAN_S = 3_600  # a younger folder without a volume may belong to a rollout that has only just begun
 RESERVE_KB_MAX = 2 * 2**20  # for the plane's store and the next image; on a small disk, a tenth of that disk
-LEFT_OUT_MAX, SEARCHED_MAX, TAKE_ATTEMPTS = 20, 100_000, 20
+ROOM, ROOM_KB_MIN, ROOM_S_MAX = "room", 64 * 2**10, 86_400  # the file with which a copy holds space for its restore
+LEFT_OUT_MAX, TAKE_ATTEMPTS = 20, 20
 
 
 def _folders(job: Job) -> list[Folder]:
@@ -49,60 +50,81 @@ def stage(job: Job) -> None:
     folders, copy = _folders(job), Copy(job["target"])
     copy.clear()
     _remove_orphans(job["known"])
-    left_out = _select(job, folders)
+    surveys = _select(job, folders)
+    left_out = {each.folder.number: each.left_out for each in surveys}
+    for survey in surveys:
+        survey.folder.first_scope, survey.folder.scope = survey.folder.scope, survey.restored_scope()
     with _removed_on_failure(copy):
-        copy.record_scopes(folders, left_out=left_out)
+        first = {each.number: each.first_scope and each.first_scope.rules for each in folders}
+        with_databases = [each.folder.number for each in surveys if each.databases]
+        copy.record_scopes(folders, left_out=left_out, first_rules=first, with_databases=with_databases)
         for folder in folders:
-            first = Pass(folder, copy, _earlier(job))
-            first.trust_signatures()
-            first.run()
+            _first_pass(job, folder, copy)
         copy.close()
         files.flush(copy.root)
         copy.write("staged")
     report(left_out=_named(folders, left_out))
 
 
-def _select(job: Job, folders: Sequence[Folder]) -> dict[str, dict[str, str]]:
-    """Narrow the folders' scopes, and return the reason for each path that is left out, by folder."""
-    declared, surveys = job["declared"], [Survey(folder, os.stat(STORE)) for folder in folders]
+def _first_pass(job: Job, folder: Folder, copy: Copy) -> None:
+    restored, folder.scope = folder.scope, folder.first_scope or folder.scope
+    first = Pass(folder, copy, _earlier(job))
+    first.trust_signatures()
+    first.run()
+    folder.scope = restored
+
+
+def _apply_scopes(stored: Copy, folders: Sequence[Folder]) -> None:
+    """Limit the folders to what a restore of this copy puts back, and note what its first pass had besides."""
+    stored.apply_scopes(folders)
+    first = stored.about().get("first_rules", {})
+    for folder in folders:
+        folder.first_scope = Scope(first[folder.number]) if folder.number in first else None
+
+
+def _select(job: Job, folders: Sequence[Folder]) -> list[Survey]:
+    """Narrow the folders' scopes to what is copied. Raises Failure if that does not fit on the disk."""
+    declared, store = job["declared"], os.stat(STORE)
+    surveys = [Survey(folder, given, store) for folder, given in zip(folders, job["folders"], strict=True)]
     for survey in surveys:
         _survey(survey, declared=declared)
     size_kb = sum(survey.size_kb for survey in surveys)
     if declared and size_kb > job["max_kb"]:
         raise Failure(f"it has {size_kb // 1024} MB, which is over max_mb ({job['max_kb'] // 1024})")
     if not declared:
-        selection.leave_out_bulk(surveys, min(job["max_kb"], free_kb(STORE) // 4))
+        selection.leave_out_bulk(surveys, job["max_kb"])
     for survey in surveys:
+        survey.find_databases_by_content()
         survey.prove_restorable(declared=declared)
-    shortage = _make_room(job, 2 * sum(survey.size_kb for survey in surveys))
-    if shortage and not declared:
-        for survey in surveys:
-            survey.leave_out("", selection.TOO_LARGE, databases_too=survey.folder.shared)
-        shortage = _make_room(job, 2 * sum(survey.size_kb for survey in surveys))
-    if shortage:
-        raise Failure(shortage)
+    dispensable = [each for each in surveys if not declared and (each.is_disposable or each.folder.shared)]
+    while shortage := _make_room(job, 2 * sum(survey.size_kb for survey in surveys)):
+        largest = max(dispensable, key=lambda survey: survey.sizes.total(), default=None)
+        if largest is None or not largest.sizes.total():
+            raise Failure(shortage)
+        largest.leave_out("", selection.DISK_SHORT)
+        dispensable.remove(largest)
     if declared:
         report(folders=[each.name() for each in folders], links=[link for each in surveys for link in each.links])
-    return {survey.folder.number: survey.left_out for survey in surveys}
+    return surveys
 
 
 def _survey(survey: Survey, *, declared: bool) -> None:
     folder = survey.folder
     is_data = os.path.isdir(folder.real) or (os.path.isfile(folder.real) and not declared)
-    try:
-        if is_data:
-            survey.run()
-    except OSError as error:
-        if declared or (survey.databases and not folder.shared):
-            raise Failure(f"{folder.name()} cannot be read: {error.strerror}") from error
-        survey.leave_out("", selection.UNFAITHFUL, databases_too=True)
-        return
     if declared and not is_data:
         raise Failure(f"{folder.name()} is not a folder")
     if not is_data:  # a socket or a device
         folder.scope = Scope({"": False})
-    elif folder.shared:
-        survey.leave_out("", selection.SHARED)
+        return
+    if not declared and survey.holds_no_data:
+        survey.leave_out("", selection.IN_MEMORY)
+        return
+    try:
+        survey.run()
+    except OSError as error:
+        if declared or folder.is_database:
+            raise Failure(f"{folder.name()} cannot be read: {error.strerror}") from error
+        survey.leave_out("", selection.UNREADABLE, databases_too=True)
 
 
 def _make_room(job: Job, needed_kb: int) -> str:
@@ -112,8 +134,7 @@ def _make_room(job: Job, needed_kb: int) -> str:
     """
     if not needed_kb:
         return ""
-    disk = os.statvfs(STORE)
-    needed_kb += min(RESERVE_KB_MAX, disk.f_blocks * disk.f_frsize // 10_240)
+    needed_kb += _reserve_kb()
     evicted = []
     lacking_kb = needed_kb - free_kb(STORE)
     can_help = lacking_kb > 0 and _stored_kb(job["expendable"]) >= lacking_kb
@@ -128,6 +149,27 @@ def _make_room(job: Job, needed_kb: int) -> str:
     return f"it needs {needed_kb // 1024 + 1} MB for the copy, its restore and a reserve, and {free // 1024} are free"
 
 
+def _reserve_kb() -> int:
+    disk = os.statvfs(STORE)
+    return min(RESERVE_KB_MAX, disk.f_blocks * disk.f_frsize // 10_240)
+
+
+def _hold_room(target: Copy, size_kb: int) -> bool:
+    """Take the disk space that a restore will need, so that a release cannot use it up. Return whether that worked."""
+    room_kb = size_kb + min(ROOM_KB_MIN, _reserve_kb() // 2)
+    try:
+        with open(target.path(ROOM), "wb") as room:
+            os.posix_fallocate(room.fileno(), 0, 1024 * room_kb)
+    except OSError:
+        _free_room(target)
+    return target.has(ROOM)
+
+
+def _free_room(stored: Copy) -> None:
+    with suppress(OSError):  # a copy of the first format is read-only
+        os.unlink(stored.path(ROOM))
+
+
 def _stored_kb(snapshots: Sequence[str]) -> int:
     """Return the most that the removal of these copies can free. Other copies may share their files."""
     blocks = 0
@@ -138,8 +180,9 @@ def _stored_kb(snapshots: Sequence[str]) -> int:
 
 
 def _named(folders: Sequence[Folder], left_out: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
+    """Return the first reasons by the service's paths. Those of the places without any protection come first."""
     reasons = ((each.name(path), why) for each in folders for path, why in left_out.get(each.number, {}).items())
-    return dict(itertools.islice(reasons, LEFT_OUT_MAX))
+    return dict(sorted(reasons, key=lambda each: each[1] not in selection.WITHOUT_PROTECTION)[:LEFT_OUT_MAX])
 
 
 @contextmanager
@@ -161,30 +204,47 @@ def copy(job: Job) -> None:
     if not target.has("complete"):
         if not (job["declared"] or target.has("scope.json")):
             raise Failure("its first pass was lost")
-        target.apply_scopes(folders)
+        _apply_scopes(target, folders)
         left_out = target.about().get("left_out") or {folder.number: {} for folder in folders}
-        if target.has("staged"):
-            os.unlink(target.path("staged"))
-        else:  # this pass was interrupted, so its manifest cannot be relied on
-            target.clear(but="scope.json")
         with _removed_on_failure(target):
+            if target.has("staged"):
+                os.unlink(target.path("staged"))
+            else:  # this pass was interrupted, so its manifest cannot be relied on
+                target.clear(but="scope.json")
+                for folder in (each for each in folders if each.first_scope is not None):
+                    _first_pass(job, folder, target)
             for folder in folders:
                 left_out[folder.number] |= _leave_out_open_databases(folder)
-            target.record_scopes(folders, left_out=left_out, inodes=_inodes(folders, left_out), at_ns=time.time_ns())
-            _complete(job, folders, target, _earlier(job))
+            at_ns, names = time.time_ns(), {each.number: uncopied.names_on_ways(each) for each in folders}
+            for folder, last in zip(folders, _last_passes(job, folders, target, _earlier(job)), strict=True):
+                left_out[folder.number] |= _spare_others_files(folder, last.disturbed)
+            inodes = _inodes(folders, left_out)
+            target.record_scopes(folders, left_out=left_out, inodes=inodes, names=names, at_ns=at_ns)
+            _mark_complete(job, target)
     with closing(target):
-        report(copied=target.size_kb(), left_out=_named(folders, target.about().get("left_out", {})))
+        holds_room = job.get("holds_room", False) and _hold_room(target, target.size_kb())
+        left_out = target.about().get("left_out", {})
+        report(copied=target.size_kb(), left_out=_named(folders, left_out), holds_room=holds_room)
+
+
+def _spare_others_files(folder: Folder, disturbed: Sequence[str]) -> dict[str, str]:
+    """Leave to another program the files that it has written while the service was stopped."""
+    paths = [path for path in disturbed if os.path.isfile(joined(folder.real, path))][:LEFT_OUT_MAX]
+    folder.scope = Scope(folder.scope.rules | dict.fromkeys(paths, False))
+    return dict.fromkeys(paths, selection.WRITTEN_BY_OTHER)
 
 
 def take(job: Job) -> None:
     """Copy the data of a running service. A pass counts only if nothing vital has changed during it."""
     stage(job)
     folders, target = _folders(job), Copy(job["target"])
-    target.apply_scopes(folders)
+    _apply_scopes(target, folders)
     with _removed_on_failure(target):
+        target.record_scopes(folders, at_ns=time.time_ns())
         for attempt in range(1, TAKE_ATTEMPTS + 1):
             try:
-                _complete(job, folders, target, None, beside_writers=True)
+                _last_passes(job, folders, target, None, beside_writers=True)
+                _mark_complete(job, target)
                 break
             except _Disturbed as error:
                 if attempt == TAKE_ATTEMPTS:
@@ -232,7 +292,7 @@ def _inode(path: str) -> int | None:
         return None
 
 
-def _complete(
+def _last_passes(
     job: Job,
     folders: Sequence[Folder],
     target: Copy,
@@ -240,11 +300,9 @@ def _complete(
     *,
     beside_writers: bool = False,
     sets_aside: bool = False,
-) -> None:
-    """Make a last pass over all folders, and mark the copy as complete."""
-    passes = [
-        Pass(folder, target, earlier, trusts_earlier=sets_aside) for folder in folders
-    ]  # they share one beginning
+) -> list[Pass]:
+    """Make a last pass over each folder. Raises _Disturbed if another program has changed something vital."""
+    passes = [Pass(folder, target, earlier, trusts_earlier=sets_aside) for folder in folders]  # with one beginning
     for last in passes if beside_writers else ():
         last.trust_signatures()
     is_vital = bool if job["declared"] else is_of_database
@@ -252,6 +310,10 @@ def _complete(
         last.run()
         if changed := next(filter(is_vital, map(folder.name, last.disturbed)), ""):
             raise _Disturbed(changed)
+    return passes
+
+
+def _mark_complete(job: Job, target: Copy) -> None:
     target.write("mounted", "".join(f"{_inode(path) or 'gone'} {path}\n" for path in job["mounted"]))
     target.close()
     files.flush(target.root)
@@ -267,7 +329,7 @@ def _source(job: Job, folders: Sequence[Folder], *, verify: bool, changed_only: 
     source = Copy(job["source"])
     if not (job["source"] and source.has("complete")):
         raise Failure("the snapshot was removed, or is incomplete", NO_SOURCE)
-    source.apply_scopes(folders)
+    _apply_scopes(source, folders)
     if verify and (damaged := source.damage(folders, changed_only=changed_only)):
         raise Failure(f"the snapshot is damaged: its copy of {damaged} is missing or was changed", NO_SOURCE)
     for folder in folders:
@@ -291,6 +353,7 @@ def check_restore(job: Job) -> None:
     with closing(_source(job, folders, verify=True)) as source:
         for folder in (each for each in folders if each.is_database):
             _prove_same_major(folder, source)
+        _free_room(source)
         aside_kb = sum(kb for folder in folders for _, kb in differences(folder, source))
         for folder in (each for each in folders if os.path.lexists(each.real) and not each.scope.is_empty):
             with entry_at(source.path(folder.number)) as stored:
@@ -338,6 +401,7 @@ def restore(job: Job) -> None:
     try:
         folders = _folders(job)
         source = _source(job, folders, verify=not (has_begun or job["verified"]), changed_only=True)
+        _free_room(source)
         if in_use := [folder.name(path) for folder in folders for path in _open_databases(folder)]:
             raise Failure(f"another program has {in_use[0]} open: stop that program")
         _set_aside(job, folders, aside, source)
@@ -353,7 +417,9 @@ def restore(job: Job) -> None:
         for folder in folders:
             for path, _ in differences(folder, source):
                 raise Failure(f"{folder.name(path)} differs from the snapshot after the restore", DIFFERS)
-        report(cut=list(_cut_off(job["mounted"], source)), changed=list(_changed_without_copy(folders, source)))
+        changed, spared = uncopied.changed(folders, source), uncopied.spared(folders, source)
+        report(cut=list(_cut_off(job["mounted"], source)), changed=[name for _, name in changed], spared=list(spared))
+        report(left_out=_named(folders, source.about().get("left_out", {})))
 
 
 def _set_aside(job: Job, folders: Sequence[Folder], aside: Copy, source: Copy) -> None:
@@ -364,7 +430,8 @@ def _set_aside(job: Job, folders: Sequence[Folder], aside: Copy, source: Copy) -
             differing = sum(1 for folder in folders for _ in differences(folder, source))
             left_out = source.about().get("left_out", {})
             aside.record_scopes(folders, left_out=left_out, differing=differing, at_ns=time.time_ns())
-            _complete(job, folders, aside, source, sets_aside=True)
+            _last_passes(job, folders, aside, source, sets_aside=True)
+            _mark_complete(job, aside)
 
 
 def _cut_off(mounted: Sequence[str], source: Copy) -> Iterator[str]:
@@ -376,30 +443,19 @@ def _cut_off(mounted: Sequence[str], source: Copy) -> Iterator[str]:
             yield path
 
 
-def _changed_without_copy(folders: Sequence[Folder], source: Copy) -> Iterator[str]:
-    """Yield the paths that were left out, and have changed since. Only the beginning of a huge folder is searched."""
-    about = source.about()
-    for folder in folders:
-        for path, reason in about.get("left_out", {}).get(folder.number, {}).items():
-            if reason in (selection.TOO_LARGE, selection.UNFAITHFUL) and _has_changed(folder, path, about["at_ns"]):
-                yield folder.name(path)
-
-
-def _has_changed(folder: Folder, start: str, since_ns: int) -> bool:
-    if not os.path.lexists(joined(folder.real, start)):
-        return True
-    with entry_at(joined(folder.real, start)) as root:
-        entries = itertools.islice(walk(root, Scope({}), start), SEARCHED_MAX)
-        uncopied = ((path, status) for path, _, status in entries if not folder.scope.includes(path))
-        return any(status.st_ctime_ns > since_ns and not folder.scope.leads_in(path) for path, status in uncopied)
-
-
 def compare(job: Job) -> None:
-    """Report whether the live data still equals a snapshot."""
+    """Report whether the live data still equals a snapshot. Logs and caches without a database may differ."""
     folders = _folders(job)
     with closing(_source(job, folders, verify=False)) as source:
-        differs = any(True for folder in folders for _ in differences(folder, source))
-        report(differing=int(differs or any(_changed_without_copy(folders, source))))
+        with_databases = source.about().get("with_databases", [each.number for each in folders])
+        disposable = (each for each, given in zip(folders, job["folders"], strict=True) if given.get("disposable"))
+        harmless = [each for each in disposable if each.number not in with_databases]
+        differing = [(each, each.name()) for each in folders if any(differences(each, source))]
+        changed = [*differing, *uncopied.changed(folders, source)]
+        if any(folder not in harmless for folder, _ in changed):
+            report(differing=1)
+        else:
+            report(differing=0, changed=[name for _, name in changed], spared=list(uncopied.spared(folders, source)))
 
 
 # Stored copies
@@ -412,7 +468,14 @@ def _remove(snapshot: str) -> None:
 
 
 def _remove_orphans(known: Sequence[str]) -> None:
-    """Remove the ordinary copies whose volume somebody has removed. Data that was set aside stays."""
+    """Remove the ordinary copies whose volume somebody has removed, and any room that no plane has given back.
+
+    Data that was set aside stays.
+    """
+    for stored in (Copy(f"{STORE}/{snapshot}") for snapshot in known):
+        with suppress(OSError):
+            if os.stat(stored.path(ROOM)).st_mtime < time.time() - ROOM_S_MAX:
+                _free_room(stored)
     for snapshot in set(os.listdir(STORE)).difference(known):
         orphan = Copy(f"{STORE}/{snapshot}")
         with suppress(OSError, ValueError):  # another helper is removing it, or it is no copy
@@ -432,6 +495,12 @@ def remove(job: Job) -> None:
         _remove(snapshot)
 
 
+def free(job: Job) -> None:
+    """Give back the room that these copies hold for their restores."""
+    for snapshot in filter(str.isalnum, job["expendable"]):
+        _free_room(Copy(f"{STORE}/{snapshot}"))
+
+
 TASKS: Mapping[str, Callable[[Job], None]] = {
-    each.__name__: each for each in (stage, copy, take, check_restore, restore, compare, listing, remove)
+    each.__name__: each for each in (stage, copy, take, check_restore, restore, compare, listing, remove, free)
 }

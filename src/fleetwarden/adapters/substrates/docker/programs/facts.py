@@ -9,7 +9,7 @@ from typing import Any
 
 Job = Mapping[str, Any]
 
-DATABASE_FILE = re.compile(r"(\.(sqlite3?|db|rdb|aof|mdb|duckdb)|/PG_VERSION|/ibdata1|/WiredTiger)$")
+DATABASE_FILE = re.compile(r"((?<![Tt]humbs)\.(sqlite3?|db|rdb|aof|mdb|duckdb)|/PG_VERSION|/ibdata1|/WiredTiger)$")
 NO_SOURCE = 44  # the snapshot to restore is gone or damaged, and the data is untouched
 UNTOUCHED = 45  # the data could not be set aside, and is untouched
 DIFFERS = 46  # another program has changed the data during a restore

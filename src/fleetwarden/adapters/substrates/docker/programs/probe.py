@@ -3,10 +3,11 @@
 It runs in the container's network and process namespaces, so it needs no route and no published port.
 """
 
+import itertools
 import os
 import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ from fleetwarden.adapters.substrates.health.port_requests import (
     HUNG_UP,
     LISTEN,
     NO_ANSWER,
+    TIME_WAIT,
     may_speak_http,
     reached_at,
     sockets_in,
@@ -28,6 +30,10 @@ from fleetwarden.adapters.substrates.health.port_requests import (
 PORTS_MAX = 16  # the lowest
 _ENGINE_DNS = "127.0.0.11"
 _OF_MYSQL = ("mysql", "sys", "performance_schema", "lost+found")
+_SERVER_FILE = re.compile(
+    r"PG_VERSION|ibdata1|aria_log_control|WiredTiger|dump\.rdb|appendonly.*|data\.ms|node\.lock|mnesia|influxd\.bolt"
+)
+SEARCHED_MAX = 2_000  # entries of each mount, the shallowest first
 _SHELLS = re.compile(r"(a|ba|da|z)?sh$|.*\.sh$|.*entrypoi")  # a script has its own name, cut to 15 characters
 
 
@@ -55,14 +61,14 @@ def _owners() -> tuple[dict[str, str], list[str]]:
 
 def _listeners(job: Job) -> dict[int, Listener]:
     """Return the container's own listeners by port. One on loopback serves only if the network is shared."""
-    sockets = [each for each in sockets_in(LISTEN) if each[0] != _ENGINE_DNS]
+    sockets = [each for each in sockets_in(LISTEN) if each.address != _ENGINE_DNS]
     if not job["shared_network"]:
-        sockets = [each for each in sockets if not (each[0].startswith("127.") or each[0] == "::1")]
+        sockets = [each for each in sockets if not _is_local(each.address)]
     owners, hidden = _owners() if sockets else ({}, [])
     if hidden and job["shared_network"]:
         raise Failure("the owners of its sockets are unknown")
     found = {}
-    for address, port, inode in sorted(sockets, key=lambda each: each[0], reverse=True):  # so that IPv4 wins
+    for address, port, inode, _ in sorted(sockets, key=lambda each: each.address, reverse=True):  # so that IPv4 wins
         if inode in owners or hidden:
             found[port] = Listener(reached_at(address), owners.get(inode, next(filter(DATABASE.match, hidden), None)))
     return dict(sorted(found.items())[:PORTS_MAX])
@@ -112,12 +118,47 @@ def ask(job: Job) -> None:
 
 
 def users(job: Job) -> None:
-    """Report a database server's ports, who uses those from outside, and how many databases have tables."""
-    ports = _listeners(job)
-    peers = {address for address, port, _ in sockets_in(CONNECTED) if port in ports}
-    outside = sorted(each for each in peers if not (each.startswith("127.") or each == "::1"))
+    """Report whom a container talks to, whether it is a database server, and how many databases have tables.
+
+    In a network that it shares, only its own open connections count.
+    """
+    is_shared, ports = job["shared_network"], _listeners(job)
+    own = _owners()[0] if is_shared else {}
+    connected = [each for each in sockets_in(CONNECTED) if not is_shared or each.inode in own]
+    lately = connected if is_shared else [*connected, *sockets_in(TIME_WAIT)]
     folders = (f"/proc/{process}/cwd" for process in os.listdir("/proc") if process.isdecimal())
-    report(ports=list(ports), peers=outside, contacts=_contacts(), databases=max(map(_count_databases, folders)))
+    report(
+        ports=list(ports),
+        peers=sorted({each.address for each in connected if each.port in ports and not _is_local(each.address)}),
+        called=sorted({(each.address, each.peer_port) for each in lately if each.port not in ports}),
+        contacts=[] if is_shared else _contacts(),
+        databases=max(map(_count_databases, folders)),
+        is_server=_is_server(ports, job["folders"]),
+    )
+
+
+def _is_local(address: str) -> bool:
+    return address.startswith("127.") or address == "::1"
+
+
+def _is_server(listeners: Mapping[int, Listener], folders: Sequence[str]) -> bool:
+    """Whether the container is a database server, and not an application that has one built in."""
+    if any(map(DATABASE.match, _owners()[0].values())):
+        return bool(listeners) and all(DATABASE.match(each.program or "") for each in listeners.values())
+    return any(_has_server_files(f"/proc/1/root{folder}") for folder in folders)
+
+
+def _has_server_files(root: str) -> bool:
+    pending, left = [root], SEARCHED_MAX
+    for folder in pending:  # grows while it is walked
+        with suppress(OSError), os.scandir(folder) as listing:
+            for entry in itertools.islice(listing, left):
+                left -= 1
+                if _SERVER_FILE.fullmatch(entry.name):
+                    return True
+                if entry.is_dir(follow_symlinks=False) and entry.path.count("/") - root.count("/") <= 2:
+                    pending.append(entry.path)
+    return False
 
 
 def _contacts() -> list[str]:

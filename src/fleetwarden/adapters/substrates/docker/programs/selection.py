@@ -1,15 +1,16 @@
 """Decide what a snapshot covers, and prove that a restore could write it back.
 
-Declared folders are copied whole or not at all. Of the others, whatever cannot be copied is left out with a reason,
-unless it is a database that only the application uses.
+Declared folders are copied whole or not at all. Of the others, whatever is not simply copied and restored gets a
+reason, which is the value of a `Cause` in the plane.
 """
 
 import os
 import re
 import stat
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from typing import Any
 
 from fleetwarden.adapters.substrates.docker.programs import files
 from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE, Failure
@@ -19,7 +20,12 @@ _DATABASE_FOLDER = re.compile(r"(^|/)(PG_VERSION|ibdata1|WiredTiger|MANIFEST-\d+
 _JOURNALS = ("-wal", "-shm", "-journal", ".wal", "-lock")
 _PROBE = ".fleetwarden-check"
 OWNERS_MAX, LINKS_MAX = 60, 1_000
-TOO_LARGE, SHARED, IN_USE, UNFAITHFUL = "too_large", "shared", "in_use", "unfaithful"
+TOO_LARGE, DISK_SHORT, UNFAITHFUL, IN_MEMORY = "too_large", "disk_short", "unfaithful", "in_memory"
+IN_USE, UNWRITABLE, UNREADABLE, WRITTEN_BY_OTHER = "in_use", "unwritable", "unreadable", "written_by_other"
+WITHOUT_PROTECTION = (IN_USE, UNWRITABLE, UNREADABLE)
+_IN_MEMORY = ("tmpfs", "ramfs")
+_OF_KERNEL = ("proc", "sysfs", "devtmpfs", "devpts", "cgroup", "cgroup2", "debugfs", "securityfs", "mqueue", "bpf")
+_SQLITE_HEADER, _SQLITE_PAGE_MIN = b"SQLite format 3\0", 512
 
 
 def free_kb(path: str) -> int:
@@ -30,14 +36,26 @@ def free_kb(path: str) -> int:
 class Survey:
     """One walk of a folder: its sizes, databases, owners and links. It then narrows the folder's scope."""
 
-    def __init__(self, folder: Folder, store: os.stat_result) -> None:
+    def __init__(self, folder: Folder, given: Mapping[str, Any], store: os.stat_result) -> None:
         self.folder, self._store = folder, store
+        self.is_disposable = bool(given.get("disposable"))  # it is named like a log or a cache
+        self._is_volatile = bool(given.get("volatile"))  # if it is in memory, it does not outlast a stop
+        self._foreign = Scope(dict.fromkeys(given["excluded"], False))  # without the parts of other applications
+        folder.scope = Scope({})  # the first pass copies those too
         self.sizes: Counter[str] = Counter()  # in kB without databases, by the largest parts that can be left out
         self.databases: Counter[str] = Counter()  # in kB, by file or folder
         self.owners: dict[int, set[files.Access]] = {}  # by device
         self.links: list[tuple[str, str]] = []  # those that may lead out of the folder, with their targets
         self.left_out: dict[str, str] = {}  # by path: the reason
         self._top = ""
+
+    @property
+    def holds_no_data(self) -> bool:
+        """Whether the folder's file system is the kernel's, or is in memory and ends with the container or the host."""
+        if not os.path.exists(self.folder.real) or os.stat(self.folder.real).st_dev == self._store.st_dev:
+            return False
+        kind = self.folder.mount_points()[""]
+        return kind in _OF_KERNEL or (kind in _IN_MEMORY and self._is_volatile)
 
     def run(self) -> None:
         """Raises OSError if the folder cannot be read."""
@@ -54,11 +72,24 @@ class Survey:
             if stat.S_ISLNK(status.st_mode):
                 self._note_link(path, entry)
             elif stat.S_ISREG(status.st_mode) and _DATABASE_FOLDER.search(path):
-                self.databases[path.rpartition("/")[0]] = 0
+                self._note_database(path.rpartition("/")[0])
             elif stat.S_ISREG(status.st_mode) and DATABASE_FILE.search(self.folder.name(path)):
-                self.databases[path] = 0
+                self._note_database(path)
             self.sizes[joined(self._top, path[depth:].partition("/")[0])] += status.st_blocks // 2
         self._measure_databases(depth)
+
+    def _note_database(self, path: str) -> None:
+        if self._foreign.includes(path):
+            self.databases[path] = 0
+
+    def find_databases_by_content(self) -> None:
+        """Find SQLite files of any name, in the folders where a restore or a short disk singles databases out."""
+        depth, known = len(self._top) + 1 if self._top else 0, Scope(dict.fromkeys(self.databases, False))
+        for path, entry, status in self.folder.entries() if self.folder.shared or self.is_disposable else ():
+            has_pages = stat.S_ISREG(status.st_mode) and status.st_size and not status.st_size % _SQLITE_PAGE_MIN
+            if has_pages and known.includes(path) and self._foreign.includes(path) and _is_sqlite(entry):
+                self.databases[path] = status.st_blocks // 2
+                self.sizes[joined(self._top, path[depth:].partition("/")[0])] -= status.st_blocks // 2
 
     def _wrapped_folder(self) -> str:
         """Return the folder that has all the content, where each level above it has only one entry."""
@@ -115,15 +146,35 @@ class Survey:
             self.left_out = {each: why for each, why in self.left_out.items() if not is_within(each)} | {path: reason}
 
     def prove_restorable(self, *, declared: bool) -> None:
-        """Leave out each file system to which a restore could not write, or fail if it has to be copied."""
+        """Leave out each file system to which a restore could not write, or fail if it has to be copied.
+
+        One that is bulk, or has no database, is still listed. Any other has no protection.
+        """
         for point in self.folder.mount_points():
             below = [each for each in self.databases if not point or f"{each}/".startswith(f"{point}/")]
             if not (below or self.folder.scope.includes(point)):
                 continue
             if cause := unrestorable(self.folder, point, self.owners):
-                if declared or (below and not self.folder.shared):
+                if declared or self.folder.is_database:
                     raise Failure(cause)
-                self.leave_out(point, UNFAITHFUL, databases_too=True)
+                is_bulk = not self.folder.scope.includes(point)
+                self.leave_out(point, UNWRITABLE if below and not is_bulk else UNFAITHFUL, databases_too=True)
+
+    def restored_scope(self) -> Scope:
+        """Return what a restore puts back: of a shared folder only its databases, and nothing of another's part."""
+        copied = self.folder.scope
+        rules = dict(copied.rules)
+        if self.folder.shared:
+            rules = {path: False for path, included in rules.items() if not included} | {"": False}
+            rules |= {part: True for database in self.databases for part in parts_of(database)}
+        own = {path: included for path, included in rules.items() if self._foreign.includes(path)}
+        return Scope(own | self._foreign.rules)
+
+
+def _is_sqlite(entry: files.Entry) -> bool:
+    with suppress(OSError), entry.opened() as descriptor:
+        return os.read(descriptor, len(_SQLITE_HEADER)) == _SQLITE_HEADER
+    return False
 
 
 def is_of_database(path: str) -> bool:
@@ -152,17 +203,19 @@ def unrestorable(folder: Folder, point: str, owners: dict[int, set[files.Access]
 
 
 def leave_out_bulk(surveys: Sequence[Survey], budget_kb: int) -> None:
-    """Leave out the largest parts until the rest fits the budget. Databases stay, and do not count.
+    """Leave out parts until the rest fits the budget: logs and caches if that is enough, and else the largest.
 
-    A mount that is still too large without the parts that are too large by themselves is a library of many small
-    items. It is left out whole, since a sample of it would be of no use.
+    Databases stay, and do not count. A mount that is still too large without the parts that are too large by themselves
+    is a library of many small items. It is left out whole, since a sample of it would be of no use.
     """
     for survey in surveys:
         oversized = [path for path, kb in survey.sizes.items() if kb > budget_kb]
         is_library = survey.sizes.total() - sum(survey.sizes[path] for path in oversized) > budget_kb
         for path in [""] if is_library else oversized:
             survey.leave_out(path, TOO_LARGE)
-    while sum(survey.sizes.total() for survey in surveys) > budget_kb:
-        largest = max(surveys, key=lambda survey: survey.sizes.total())
+    while (excess_kb := sum(survey.sizes.total() for survey in surveys) - budget_kb) > 0:
+        disposable = [each for each in surveys if each.is_disposable]
+        is_enough = sum(each.sizes.total() for each in disposable) >= excess_kb
+        largest = max(disposable if is_enough else surveys, key=lambda survey: survey.sizes.total())
         [(path, kb)] = largest.sizes.most_common(1)
         largest.leave_out(path if 10 * kb >= largest.sizes.total() else "", TOO_LARGE)

@@ -28,6 +28,8 @@ _NOT_HEALTHY = '{"status": ["running"], "health": ["starting", "unhealthy"]}'
 class _Network(msgspec.Struct):
     endpoint: str = msgspec.field(name="EndpointID", default="")  # new with every start
     address: str = msgspec.field(name="IPAddress", default="")
+    ipv6_address: str = msgspec.field(name="GlobalIPv6Address", default="")
+    hardware_address: str = msgspec.field(name="MacAddress", default="")
 
 
 class _Networks(msgspec.Struct, rename="pascal"):
@@ -79,6 +81,14 @@ class Listed(msgspec.Struct, rename="pascal"):
     def addresses(self) -> set[str]:
         networks = self.network_settings.networks if self.network_settings else None
         return {network.address for network in (networks or {}).values()}
+
+    @property
+    def all_addresses(self) -> set[str]:
+        """Its IPv4, IPv6 and hardware addresses."""
+        networks = (self.network_settings.networks if self.network_settings else None) or {}
+        return {
+            at for each in networks.values() for at in (each.address, each.ipv6_address, each.hardware_address) if at
+        }
 
     @property
     def is_healer(self) -> bool:

@@ -40,12 +40,12 @@ class PortWait(NamedTuple):
 
 
 class Companion(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The part of a database server in the latest release of the application that uses it."""
+    """The part of a companion, such as a database server, in the latest release of its application."""
 
     release: str  # the id of that application, or the key of the action
-    doubt: str = ""  # what suggests that it has another user
     ports: tuple[int, ...] = ()
     paused: bool = False  # from before its stop until it takes connections again
+    stays_stopped: bool = False  # it did not run before that stop
     addresses: Mapping[str, str] = {}  # before that stop, by network
     resumed_run: Micros = -1  # the start time of the run that the plane has begun after that stop
 
@@ -141,6 +141,7 @@ class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     image: str = ""  # the short id of the image that wrote the data, if a restore has set that aside
     places: Mapping[str, str] = {}  # see `Places`
     locked: tuple[str, ...] = ()  # the ids of the containers that its restore has locked
+    room_until: Micros = 0  # until then, it holds the disk space for its restore
     crash: Vanished | None = None  # the one after which it was taken, until the service runs again
 
 
@@ -303,6 +304,11 @@ class EndpointState:
 
     def complete_copies(self, selector: str) -> list[str]:
         return [name for name, facts in list(self._content.copies.get(selector, {}).items()) if facts.complete]
+
+    def spent_rooms(self, selector: str, now: Micros) -> list[str]:
+        """The ids of the workload's copies that no longer need the room that they hold."""
+        known = list(self._content.copies.get(selector, {}).items())
+        return [name for name, facts in known if 0 < facts.room_until <= now]
 
     def crash_copies(self, selector: str) -> dict[str, Vanished]:
         """The workload's crashes by the id of the copy that was taken after each, the oldest first."""
