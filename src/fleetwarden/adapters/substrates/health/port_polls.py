@@ -26,7 +26,8 @@ FORGOTTEN_S = 3_600.0  # after its last observation
 UNTIL_ASKED_S = 1e9
 THREADS_MAX = 32
 
-type Routes = Mapping[int, tuple[str, int]]  # by a replica's own port: the address and port at which to reach it
+# By a replica's own port: the address and port at which to reach it, or None if it listens and must not be asked.
+type Routes = Mapping[int, tuple[str, int] | None]
 
 
 def is_probed(service: Service) -> bool:
@@ -59,12 +60,12 @@ class Poll:
     def ask(self) -> float:
         """Poll once, and return the time from its start to the next one."""
         began_s = time.monotonic()
-        if not self.routes or self.bad_since_s is not None:
+        if not any((self.routes or {}).values()) or self.bad_since_s is not None:
             self.routes = self.locate()
         if self.routes is None:
             self.ports, self.problem, self.failures, self.asked_s = None, "", 0, began_s
             return INTERVAL_S
-        results = {port: self._result(port, *route) for port, route in self.routes.items()}
+        results = {port: self._result(port, route) for port, route in self.routes.items()}
         self.answered |= {port for port, result in results.items() if self._has_worked(port, result)}
         failing = [port for port in sorted(self.answered) if not 0 < results.get(port, CLOSED) < SERVER_ERROR]
         self.failures = self.failures + 1 if failing else 0
@@ -78,11 +79,12 @@ class Poll:
             self.asked_s = time.monotonic()
         return self._pause_s(is_good=is_good)
 
-    def _result(self, port: int, address: str, at_port: int) -> int:
-        if self.silences.get(port, 0) >= SILENT_POLLS_MAX:
+    def _result(self, port: int, route: tuple[str, int] | None) -> int:
+        if route is None or self.silences.get(port, 0) >= SILENT_POLLS_MAX:
+            self.silences[port] = SILENT_POLLS_MAX
             return OTHER_PROTOCOL
         spoke_http = port in self.answered or port in self.expected
-        result = port_requests.status_of(address, at_port, spoke_http=spoke_http)
+        result = port_requests.status_of(*route, spoke_http=spoke_http)
         if not spoke_http and result in (OTHER_PROTOCOL, HUNG_UP, NO_ANSWER):
             self.silences[port] = self.silences.get(port, 0) + (SILENT_POLLS_MAX if result == OTHER_PROTOCOL else 1)
         return result

@@ -98,7 +98,7 @@ def _route(pid: int, port: int) -> Routes | None:
             if owned := listeners.keys() & set(_open_files(process)):
                 program = Path(f"/proc/{process}/comm").read_text(errors="replace")
                 address = port_requests.reached_at(min(listeners[each] for each in owned))
-                return {port: (address, port)} if port_requests.may_speak_http(port, program) else None
+                return {port: (address, port) if port_requests.may_speak_http(port, program) else None}
     return None
 
 
