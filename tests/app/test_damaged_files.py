@@ -113,6 +113,15 @@ def test_each_invalid_entry_keeps_its_own_last_valid_version_across_restarts(sit
     assert counts_after("{name: web, replicsa: 3, desired: stopped}, {name: db}") == {"db": 1}
 
 
+def test_a_typo_in_a_working_address_leaves_that_address_in_force(site, webhook):
+    for url in (f"{webhook.url}/", "ntyf://127.0.0.1/topic"):
+        site.write("notify.yml", f"targets: {{a: {{url: '{url}'}}}}\nroutes: [{{to: [a]}}]")
+        site.restart()
+        site.run(20, step=10, passes=EVERY_PASS)
+        file = site.plane.components.notifications.file
+        assert (file.current().targets["a"].url, bool(file.problems)) == (f"{webhook.url}/", url.startswith("ntyf"))
+
+
 def test_an_unreadable_env_file_at_a_restart_costs_only_its_own_service(site):
     site.write("app.env", "A=1")
     site.write(
@@ -132,6 +141,7 @@ def test_an_unreadable_env_file_at_a_restart_costs_only_its_own_service(site):
         ("version: 1", ""),
         ("targets: {a: {url: URL/}}\nrotes: [{to: [a]}]", "no earlier valid content"),
         ("targets: {a: {url: URL/}}\nroutes: [{severity: [info], to: [a]}]", "no route"),
+        ("targets: {a: {url: URL/}}\nroutes: [{group: defualt, to: [a]}]", "no route"),
         ("targets: {a: {url_file: gone.url}}\nroutes: [{to: [a]}]", "every target for pages fails: a"),
         ("targets: {a: {url: URL/failing}}\nroutes: [{to: [a]}]", "every target for pages fails: a"),
         ("targets: {a: {url: URL/failing}, b: {url: URL/}}\nroutes: [{to: [a, b]}]", ""),

@@ -15,7 +15,7 @@ from fleetwarden.adapters.files.folder import MISSING_GRACE_S
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.events.parser import EventsDocument, read_events_file
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.notifications.parser import NotifyDocument, read_notify_file
+from fleetwarden.domain.notifications.parser import NotifyDocument, Target, read_notify_file
 from fleetwarden.domain.playbooks.model import PlaybookEntry
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file, without_a_file
@@ -30,6 +30,7 @@ class ReloadingFile[T]:
     """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
 
     grace_s = 0.0  # how long the content of a file that has disappeared stays in force
+    judges_edits = False  # whether a text is valid depends on the content in force
     secret = False  # it may hold credentials, so its text never goes into the store
 
     def __init__(
@@ -109,7 +110,7 @@ class ReloadingFile[T]:
 
     def resume_from(self, text: str) -> None:
         """Load an invalid or missing file as an edit of this stored text, so that a restart acts like a reload."""
-        if self.text is not None and self.text.strip():
+        if self.text == text or (self.text is not None and self.text.strip() and not self.judges_edits):
             return
         stored = Document(self.folder / self.name, self.name, digest(text.encode()), text.encode())
         with self._lock, suppress(Misconfigured):  # another release may have stored it
@@ -141,11 +142,20 @@ class NotifyFile(ReloadingFile[NotifyDocument]):
     """A `NotifySource`.  While notify.yml is `unreadable`, notifications wait, so that a typo loses none."""
 
     grace_s = math.inf  # without it, nobody would hear of the next outage
-    secret = True
+    judges_edits = secret = True
 
-    def __init__(self, folder: Path, *, log_problems: bool = True) -> None:
+    def __init__(
+        self, folder: Path, *, log_problems: bool = True, why_unusable: Callable[[Target], str] = lambda _: ""
+    ) -> None:
+        """An edit is rejected if it gives a working target an address that cannot be used."""
+
         def parse(file: Document) -> NotifyDocument:
-            return read_notify_file(file.tree(), digest=file.fingerprint)
+            document, before = read_notify_file(file.tree(), digest=file.fingerprint), self.current().targets
+            edited = (each for name, each in document.targets.items() if before.get(name, each) != each)
+            causes = (why_unusable(each) for each in edited if not why_unusable(before[each.name]))
+            if problems := [Problem(file.name, 0, cause) for cause in causes if cause]:
+                raise Misconfigured(f"{file.name} cannot be used", problems)
+            return document
 
         super().__init__(folder / NOTIFY, parse, NotifyDocument(), log_problems=log_problems)
 

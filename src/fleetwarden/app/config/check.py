@@ -117,7 +117,7 @@ def notify_warnings(document: NotifyDocument, folder: Path, fleet: Fleet) -> lis
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
-    found += [f"{NOTIFY}:{line}  {warning}" for line, warning in stray_routes(document, fleet)]
+    found += [f"{NOTIFY}:{route.line}  {warning}" for route, warning in stray_routes(document, fleet)]
     if any(needs_apprise(folder, target) for target in document.targets.values()) and (problem := library_problem()):
         found.append(f"{NOTIFY}  {problem}")
     for name, target in document.targets.items():

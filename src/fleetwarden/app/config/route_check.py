@@ -2,12 +2,12 @@
 
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.globs import Glob
-from fleetwarden.domain.notifications.parser import NotifyDocument
+from fleetwarden.domain.notifications.parser import NotifyDocument, Route
 from fleetwarden.domain.parsing.values import close
 
 
-def stray_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[int, str]]:
-    """The line and a warning for each route whose group does not exist. None while the registry is unknown."""
+def stray_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[Route, str]]:
+    """A warning for each route whose group does not exist. None while the registry is unknown."""
     grouped = [route for route in document.routes if route.group]
     if not grouped or fleet.error or not (fleet.services or fleet.selectors or fleet.groups):
         return []
@@ -17,5 +17,5 @@ def stray_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[int, str]
     for route in grouped:
         if not any(map(Glob(route.group).matches, groups)):
             cause = f"{route.group!r} matches no group of this fleet{close(route.group, groups)}"
-            strays.append((route.line, f"the route to {', '.join(route.to)} notifies nobody: {cause}"))
+            strays.append((route, f"the route to {', '.join(route.to)} notifies nobody: {cause}"))
     return strays

@@ -83,7 +83,8 @@ class SelfMonitoring(Component):
 
     def _send_heartbeat(self, url: str) -> bool:
         """The monitor has to alert in the plane's place if the plane cannot act, or cannot page."""
-        self._unpaged = why_nobody_is_paged(self._routes, self._parts.store)
+        fleet = self._parts.configuration.current().last_good_fleet
+        self._unpaged = why_nobody_is_paged(self._routes, self._parts.store, fleet)
         return not (self._unpaged or self.stale()) and send_heartbeat(url, self._parts.health())
 
     def _check_store(self) -> bool:

@@ -14,6 +14,7 @@ from fleetwarden.adapters.notifications.channel import TargetChannel, is_quiet
 from fleetwarden.adapters.time_zone import local_zone
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.notifications.operations import NotificationOperations
+from fleetwarden.app.notifications.reach import why_unusable
 from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.app.plugins import discovery
 from fleetwarden.controllers.notifications.delivery import NotificationSender
@@ -38,7 +39,7 @@ class Notifications(Component):
         self._parts = parts
         self._pool: ThreadPoolExecutor | None = None
         by_hand = parts.by_hand
-        self.file = NotifyFile(parts.settings.config_dir)
+        self.file = NotifyFile(parts.settings.config_dir, why_unusable=partial(why_unusable, parts.settings.config_dir))
         plain: Channel = TargetChannel(parts.settings.config_dir, discovery.notifier)
         self.channel = CheckedChannel(plain if by_hand else DeadlineChannel(parts.clock, plain))
         self.notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
