@@ -6,6 +6,8 @@ import sqlite3
 import pytest
 
 PROCESS = "services: [{name: web, process: {%s}}]"
+SIGNAL_Q = """sources: {main: {url: 'http://127.0.0.1:9090'}}
+signals: {q: {source: main, kind: queue, query: jobs, by: service, aggregation: fleet_total, unit: items}}"""
 
 
 @pytest.fixture
@@ -71,6 +73,7 @@ def test_scaling_advice(shell, folder, entry, keys, warning):
     (folder / "fleet.yml").write_text(
         f"version: 1\nservices: [{{name: a, {entry} scaling: {{signal: q, target: 1, {keys}}}}}]"
     )
+    (folder / "signals.yml").write_text(SIGNAL_Q)
     ran = shell("validate")
     assert ran.code == 0
     assert (warning or "nothing is wrong") in " ".join(ran.out.split())
@@ -131,5 +134,7 @@ def test_a_missing_env_file_does_not_hide_other_errors(shell, folder):
 def test_usage_signals_on_swarm_get_a_warning(shell, folder, signal, warned):
     entry = f"{{name: a, docker: {{swarm: a}}, scaling: {{signal: {signal}, target: 50, max: 2}}}}"
     (folder / "fleet.yml").write_text(f"version: 1\nservices: [{entry}]")
+    if signal == "q":
+        (folder / "signals.yml").write_text(SIGNAL_Q)
     ran = shell("validate")
     assert (ran.code, "runs on another node" in " ".join(ran.out.split())) == (0, warned)
