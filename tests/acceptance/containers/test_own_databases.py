@@ -102,7 +102,8 @@ def test_a_failed_migration_of_its_own_database_is_undone_unasked(world, shop, w
     assert shop.update(f"{MIGRATES}; exit 3", 1 + worker) == ["failed"] * (1 + worker)
     shop.assert_serves_every_row()
     assert world.ask("/approvals")["items"] == []
-    assert "had no copy" not in str(world.ask("/actions"))
+    assert [each for each in ("had no copy", "its dependency") if each in str(world.ask("/actions"))] == []
+    assert world.ask("/quarantines")["items"]
     eventually(lambda: "failed, undone" in world.run("updates").out)
     assert [each for each in world.ask("/executions")["items"] if each["target"] == "shop-db"] == []
 

@@ -7,6 +7,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import DataState, Phase
+from fleetwarden.domain.protection.record import Cause, Protection, place
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.releases.history import Failure, FailureCause, History, Origin, Release
 from fleetwarden.domain.releases.retrials import not_judged, shares_failure
@@ -31,6 +32,7 @@ def test_only_the_second_failure_is_quarantined():
         ({}, {}, True),
         ({"data": DataState.CHANGED}, {}, False),
         ({"data": DataState.CHANGED}, {"has_volume": False}, True),
+        ({"protection": Protection(places=(place("the server db", Cause.OTHER_USER),))}, {}, False),
         ({"origin": Origin.DEPLOY}, {}, False),
         ({"ready_at": 1}, {}, False),
         ({}, {"status": ServiceStatus.UP}, False),

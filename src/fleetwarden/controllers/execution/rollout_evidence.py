@@ -150,7 +150,7 @@ class RolloutEvidence:
         is_due = at - read_at >= DEPENDENCIES_EVERY or (urgent and not outage)
         if service.depends_on and is_due:
             released_at = record.started_at if record.rollout.release else None
-            outage = self._among_dependencies(service, released_at, read_at)
+            outage = self._among_dependencies(_without_companions(service, record.rollout), released_at, read_at)
             self._outages[record.seq] = at, outage
         return outage
 
@@ -185,3 +185,11 @@ class RolloutEvidence:
         if not dependencies:  # the database is not declared, so nothing shows its health
             return True
         return not database_is_healthy(dependencies, self._observations.look(dependencies).seen)
+
+
+def _without_companions(service: Service, rollout: Rollout) -> Service:
+    """Drop the dependencies that the rollout has stopped and started itself, since that was no outage."""
+    if not rollout.stopped or rollout.protection is None:
+        return service
+    companions = {each.name for each in rollout.protection.companions}
+    return replace(service, depends_on=tuple(name for name in service.depends_on if name not in companions))

@@ -31,7 +31,7 @@ def shares_failure(history: History, observed: ObservedService) -> Release | Non
     if release.cause is not FailureCause.UNHEALTHY or not _is_first_try(history, release):
         return None
     has_data = observed.has_volume or observed.needs_volume or release.migrated
-    is_as_before = release.data is DataState.RESTORED or not has_data
+    is_as_before = not release.gaps and (release.data is DataState.RESTORED or not has_data)
     fails_too = has_failed(observed) and observed.observed_at < release.at + FAILS_TOO_WITHIN
     return release if is_as_before and fails_too and not observed.ready else None
 
