@@ -85,7 +85,7 @@ ENTRIES: Mapping[str, Entry] = {
     ),
     Found.SOME_UNPROTECTED: Entry(
         "{protected} protected. {asking} a word from you",
-        "{questions:sentences} Until you answer, each of these updates waits for approval",
+        "{questions:sentences} Until you answer, such an update waits for approval",
         help="data-without-a-copy",
         joint=". ",
     ),

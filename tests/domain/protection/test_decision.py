@@ -129,6 +129,20 @@ def test_a_server_of_another_project_asks_whichever_variable_names_it(env):
     assert ([each.name for each in record.unanswered()], stopped(record)) == (["the server central-pg1"], [])
 
 
+@pytest.mark.parametrize(
+    ("others", "found"),
+    [
+        ([POSTGRES], {DB: COPIED}),
+        ([container("db", "rows:/data", image="postgres", project="central")], {"the server central-db": NONE}),
+        ([POSTGRES, container("wiki")], {DB: LISTED}),
+        ([POSTGRES, container("wiki", needs=["db"])], {}),
+    ],
+    ids=["its project's", "another project's", "another may use it", "another is known to use it"],
+)
+def test_a_server_without_any_known_user_is_a_place_of_whoever_can_reach_it(others, found):
+    assert treatments(record_of(container("web"), *others)) == found
+
+
 def test_a_server_on_another_host_asks_and_a_mail_server_does_not():
     env = {"DATABASE_URL": "postgres://app:secret@pg.example/app", "SMTP_HOST": "mail.example"}
     assert treatments(record_of(container("web", env=env))) == {"the server pg.example": NONE}

@@ -34,7 +34,7 @@ def versions(world, name="web"):
 def test_the_first_message_says_it_all_and_is_not_repeated(world):
     world.wait(1200)
     [(_, message)] = world.phone
-    assert message.title == "No application is protected. 1 needs a word from you"  # both are in one project
+    assert message.title == "1 service is protected. 1 needs a word from you"
     assert "In web, /data gets no copy, since its update does not stop all replicas at once" in message.body
     assert "set rollout.snapshot: /data" in message.body
     for command in (("doctor",), ("snapshots", "list", "web")):
@@ -82,7 +82,8 @@ def test_a_failure_on_data_without_a_copy_is_not_undone_and_stays_open_for_a_per
         world.wait(900)
         [incident] = world.get("/incidents")["items"]
         assert (versions(world), incident["resolved_at"], "/data had no copy" in str(incident)) == ({1}, None, True)
-        assert [each.priority for _, each in world.phone if "/data had no copy" in each.body] == ["high"]
+        assert [each.priority for _, each in world.phone].count("high") == 1
+        assert "/data had no copy" in world.phone[-1][1].body
         assert "failed, went back" in world.command("updates")[1]
         assert world.command("rollout", "accept", "web")[0] == 0
         world.wait(300)

@@ -1,4 +1,4 @@
-"""Say up front which applications their updates protect, and which of them wait for a person's answer."""
+"""Say up front which services their updates protect, and which of them wait for a person's answer."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -25,7 +25,6 @@ class _Service(NamedTuple):
     """One service's record, and the places in it that its next update would ask about."""
 
     service: str
-    application: str
     record: Protection
     unanswered: tuple[Place, ...]
 
@@ -73,7 +72,7 @@ def _judge(tx: Tx, followers: Sequence[Follower], services: Mapping[str, Service
         name = follower.service.name
         record = expected(follower.observed, histories.get(name, History(service=name)), services) or Protection()
         unanswered = record.unanswered(consents.always(tx, name)) if record.unanswered() else ()
-        found.append(_Service(name, follower.observed.application or name, record, unanswered))
+        found.append(_Service(name, record, unanswered))
     return found
 
 
@@ -129,12 +128,12 @@ def _concern(entry: _Service) -> Concern:
 def _message(entries: Sequence[_Service]) -> Notice:
     asking = [each for each in entries if each.unanswered]
     with_gaps = [each for each in entries if each.record.gaps]
-    count = len({each.application for each in entries} - {each.application for each in with_gaps})
-    protected = {0: "No application is", 1: "1 application is"}.get(count, f"{count} applications are")
+    count = len(entries) - len(with_gaps)
+    protected = {0: "No service is", 1: "1 service is"}.get(count, f"{count} services are")
     if not asking:
         reason = Found.ALL_PROTECTED.of(protected=protected, accepted=tuple(each.service for each in with_gaps))
         return Notice(kind=NoticeKind.UPDATE, reason=reason, actor="follow", link="/updates")
-    count = len({each.application for each in asking})
+    count = len(asking)
     questions = [f"In {each.service}, {question(each.unanswered)}" for each in asking[:QUESTIONS_SHOWN]]
     if more := len(asking[QUESTIONS_SHOWN:]):
         questions.append(f"{more} more services have such data")

@@ -28,8 +28,9 @@ def to_examine(facts: Facts) -> list[Workload]:
     Any of them may be a server under an unknown name, or have a user that no configuration shows. A proxy is linked to
     the applications of other projects, which are no servers of its own.
     """
-    is_proxy = names.is_proxy(facts.own.image, facts.own.service)
-    near = (each for each in Servers(facts).linked if not is_proxy or each.project == facts.own.project)
+    servers = Servers(facts)
+    near = [each for each in servers.linked if not facts.own.is_proxy or each.project == facts.own.project]
+    near += servers.reachable
     found = [each for each in near if each.mounts and each.is_active and not each.in_host_network]
     return sorted(found, key=lambda each: each.project != facts.own.project)[:EXAMINED_MAX]
 

@@ -3,8 +3,12 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
+from functools import cached_property
 
+from fleetwarden.domain.protection import names
 from fleetwarden.domain.records import Record
+
+_DEFAULT_NETWORK = "bridge"  # its containers cannot find each other by name
 
 
 def within(path: str, folder: str) -> bool:
@@ -69,6 +73,14 @@ class Workload(Record):
     is_removed_at_stop: bool = False
     is_protected: bool = False  # by its label
 
+    @property
+    def looks_like_server(self) -> bool:
+        return names.is_server(self.image, self.service or self.name) or not self.ports.isdisjoint(names.DATABASE_PORTS)
+
+    @property
+    def is_proxy(self) -> bool:
+        return names.is_proxy(self.image, self.service)
+
 
 class Examination(Record):
     """What a probe has seen in a container. `failure` says why the probe could not run."""
@@ -92,6 +104,7 @@ class Host:
         self._by_alias = defaultdict[str, list[Workload]](list)
         self._by_word = defaultdict[str, list[Workload]](list)
         self._joining = defaultdict[str, list[Workload]](list)
+        self._by_network = defaultdict[str, list[Workload]](list)
         self._mounted = defaultdict[str, list[tuple[Workload, Mount]]](list)  # by each folder around the source
         self._project_folders = defaultdict[str, set[str]](set)  # likewise
         for each in self.by_id.values():
@@ -101,8 +114,8 @@ class Host:
         if workload.project:
             self._projects[workload.project].append(workload)
         keys = (self._by_alias, workload.aliases), (self._by_word, workload.words), (self._joining, workload.joins)
-        for index, names in keys:
-            for name in names:
+        for index, own in (*keys, (self._by_network, workload.networks - {_DEFAULT_NETWORK})):
+            for name in own:
                 index[name].append(workload)
         for mount in workload.mounts:
             for folder in _lineage(mount.source):
@@ -128,6 +141,16 @@ class Host:
         """Return the containers whose settings name it."""
         mentions = ((alias, each) for alias in sorted(workload.aliases) for each in self._by_word.get(alias, ()))
         return [each for alias, each in mentions if workload in self.resolved(alias, each)]
+
+    def reaching(self, workload: Workload) -> list[Workload]:
+        """Return the other containers that can reach it by name."""
+        found = (each for network in sorted(workload.networks) for each in self._by_network.get(network, ()))
+        return list({each.id: each for each in found if each.id != workload.id}.values())
+
+    @cached_property
+    def servers(self) -> list[Workload]:
+        """The services whose names or ports are those of a database server."""
+        return [each for each in self.by_id.values() if each.role is Role.SERVICE and each.looks_like_server]
 
     def joining(self, workload: Workload) -> list[Workload]:
         """Return the containers that share one of its namespaces."""

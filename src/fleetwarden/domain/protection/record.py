@@ -35,6 +35,7 @@ class Cause(StrEnum):
     HOST_TREE = auto()
     UNDECLARED = auto()
     IN_MEMORY = auto()
+    REACHABLE = auto()
     # Files without a copy
     IN_USE = auto()
     UNWRITABLE = auto()
@@ -68,7 +69,7 @@ class _Rule(NamedTuple):
 
 
 _C, _T = Cause, Treatment
-_DUMP = "set rollout.before to a command that dumps it"
+_DUMP = "set a backup command in rollout.before"
 _RULES: Mapping[Cause, _Rule] = {
     _C.SHARED_FOLDER: _Rule(_T.COPIED, "{detail} can write to it too, so a restore puts back only its databases"),
     _C.SHARED_PART: _Rule(_T.COPIED, "{detail} can write to it too, so a restore leaves it alone"),
@@ -80,6 +81,7 @@ _RULES: Mapping[Cause, _Rule] = {
     _C.HOST_TREE: _Rule(_T.LISTED, "it is the host's whole {detail}"),
     _C.UNDECLARED: _Rule(_T.LISTED, "rollout.snapshot does not name all of it"),
     _C.IN_MEMORY: _Rule(_T.LISTED, "it is kept only in memory"),
+    _C.REACHABLE: _Rule(_T.LISTED, "it is only on a common network", "name it in depends_on if the service uses it"),
     _C.IN_USE: _Rule(_T.NONE, "another program has it open", "mount its folder read-only in the other container"),
     _C.UNWRITABLE: _Rule(_T.NONE, "it has a database, and a restore could not write to it", "move that to a volume"),
     _C.UNREADABLE: _Rule(_T.NONE, "the copier cannot read it", "let root read it, or mount it read-only"),
@@ -100,7 +102,7 @@ _RULES: Mapping[Cause, _Rule] = {
     _C.NOT_IN_SNAPSHOT: _Rule(_T.NONE, "the snapshot lacks it"),
 }
 _ANSWERED = frozenset({_C.SWITCHED_OFF, _C.REVERSIBLE, _C.JOB})  # by a setting, or by the consent to run the job
-_NEVER_COMPARED = frozenset({_C.HOST_TREE, _C.UNDECLARED, _C.IN_MEMORY})
+_NEVER_COMPARED = frozenset({_C.HOST_TREE, _C.UNDECLARED, _C.IN_MEMORY, _C.REACHABLE})
 _NAMED_MAX = 5
 
 

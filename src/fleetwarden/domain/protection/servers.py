@@ -27,9 +27,13 @@ class Servers:
         jobs = (each for each in self._project if each.role is Role.JOB and each.service in awaited)
         self._users = [*self._members, *jobs]
         self.linked = self._linked()
+        unclaimed = self._unclaimed()
+        self.linked += [each for each in unclaimed if self._is_only_possible_user(each)]
+        self.reachable = [each for each in unclaimed if each not in self.linked]
         self._servers = [each for each in self.linked if self._is_server(each)]
         self.companions: list[Workload] = []
         self.places = [*map(self._place_of, self._one_of_each(self._servers)), *self._elsewhere()]
+        self.places += [place(self._name_of(each), Cause.REACHABLE) for each in self._one_of_each(self.reachable)]
 
     # Which they are
 
@@ -42,6 +46,22 @@ class Servers:
         found += [each for each in self._project if each.service in self._facts.known_servers]
         services = (each for each in found if each.role is Role.SERVICE and each not in self._members)
         return list({each.id: each for each in services}.values())
+
+    def _unclaimed(self) -> list[Workload]:
+        """Return the servers with data that the application can reach, and of which no user at all is known.
+
+        A configuration file may name one, and many applications connect only for the length of a request.
+        """
+        own = self._facts.own
+        near = (each for each in self._host.servers if each.mounts and not each.networks.isdisjoint(own.networks))
+        unlinked = [each for each in near if each.is_active and each not in self.linked and each not in self._members]
+        if not unlinked or own.looks_like_server or own.is_proxy:
+            return []
+        return [each for each in unlinked if own in self._host.reaching(each) and not self._other_users(each)]
+
+    def _is_only_possible_user(self, server: Workload) -> bool:
+        others = (each for each in self._host.reaching(server) if each.role is Role.SERVICE)
+        return all(each in self._members or each.looks_like_server or each.is_proxy for each in others)
 
     def _configured(self, user: Workload) -> list[Workload]:
         needed = (each for each in self._project if each.service in user.depends_on)
@@ -61,12 +81,17 @@ class Servers:
         return [self._host.by_id[each] for each in ids if each in self._host.by_id]
 
     def _is_server(self, workload: Workload) -> bool:
-        if names.is_server(workload.image, workload.service or workload.name) or self._examination(workload).is_server:
+        if workload.looks_like_server or self._examination(workload).is_server:
             return True
         if workload in self._project and workload.service in self._facts.known_servers:
             return True
-        is_named_as_one = any(not workload.aliases.isdisjoint(each.database_hosts) for each in self._users)
-        return is_named_as_one or not workload.ports.isdisjoint(names.DATABASE_PORTS)
+        return any(not workload.aliases.isdisjoint(each.database_hosts) for each in self._users)
+
+    def _is_own(self, server: Workload) -> bool:
+        return bool(server.project and server.service) and server.project == self._facts.own.project
+
+    def _name_of(self, server: Workload) -> str:
+        return server_name(server.service if self._is_own(server) else server.service_name or server.name)
 
     @staticmethod
     def _one_of_each(servers: Iterable[Workload]) -> list[Workload]:
@@ -97,9 +122,8 @@ class Servers:
 
     def _place_of(self, server: Workload) -> Place:
         """Decide on one server. If it is copied, add it and its other users in the application to the companions."""
-        is_own = bool(server.project and server.service) and server.project == self._facts.own.project
-        name = server_name(server.service if is_own else server.service_name or server.name)
-        if not is_own:
+        name = self._name_of(server)
+        if not self._is_own(server):
             return self._uncopied(name, Cause.ELSEWHERE)
         if why := self._obstacle(server):
             return self._uncopied(name, why)
@@ -141,9 +165,9 @@ class Servers:
 
     def _other_users(self, server: Workload) -> list[Workload]:
         """Return the containers besides the members that have been seen to use a server, whether or not they run."""
-        waiting = (each for each in self._project if server.service in each.depends_on)
+        waiting = (each for each in self._host.project_of(server) if server.service in each.depends_on)
         found = [
-            *(each for each in waiting if not names.is_proxy(each.image, each.service)),
+            *(each for each in waiting if not each.is_proxy),
             *self._host.naming(server),
             *self._contacts(server),
             *(each for mount in server.mounts for each, _ in self._host.mounting(mount.source)),
@@ -169,10 +193,10 @@ class Servers:
             return False
         if user in self._servers or self.has_image_of_member(user):
             return True
-        if names.is_proxy(user.image, user.service):  # it may serve other applications too
+        if user.is_proxy:  # it may serve other applications too
             return False
         needing = [each for each in self._members if user.service in each.depends_on]
-        if any(names.is_proxy(each.image, each.service) for each in needing):  # it is a proxy's backend
+        if any(each.is_proxy for each in needing):  # it is a proxy's backend
             return False
         return bool(needing) or any(each.service in user.depends_on for each in self._members)
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ACTUATED_KINDS, IMPACT, ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import show_replica
-from fleetwarden.domain.protection.record import question
+from fleetwarden.domain.protection.record import names_of
 from fleetwarden.domain.releases.gitops import undone_by_sync
 from fleetwarden.domain.releases.restoring import rollback_effect
 from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
@@ -103,8 +103,8 @@ def _data_in_deploy(service: Service, observed: ObservedService) -> str:
     )
     if _takes_snapshot(service, observed):
         gaps = observed.protection.gaps if observed.protection else ()
-        left_out = f"; {question(gaps)}" if gaps else ""
-        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, to restore if the release fails" + job + left_out
+        left_out = f", but without {names_of(gaps)}" if gaps else ""
+        return f"{BACKS_UP}; " * backs_up + "a snapshot is taken, to restore if the release fails" + left_out + job
     if backs_up or job or observed.has_volume or observed.needs_volume:
         return f"{BACKS_UP if backs_up else 'no backup runs first'}{job}; a rollback does not restore it"
     return ""
