@@ -138,3 +138,10 @@ def test_usage_signals_on_swarm_get_a_warning(shell, folder, signal, warned):
         (folder / "signals.yml").write_text(SIGNAL_Q)
     ran = shell("validate")
     assert (ran.code, "runs on another node" in " ".join(ran.out.split())) == (0, warned)
+
+
+def test_routes_that_page_nobody_get_a_warning(shell, folder):
+    (folder / "fleet.yml").write_text("version: 1\nservices: [{name: a}]")
+    routes = "targets: {a: {url: 'http://127.0.0.1:9/'}}\nroutes: [{severity: [info], to: [a]}]"
+    (folder / "notify.yml").write_text(routes)
+    assert "an outage pages nobody" in " ".join(shell("validate").out.split())

@@ -1,7 +1,8 @@
-"""Finds routes of `notify.yml` that are valid, but can never match."""
+"""Finds routes of `notify.yml` that are valid but can never match, and the targets that a page would go to."""
 
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.globs import Glob
+from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.parser import NotifyDocument, Route
 from fleetwarden.domain.parsing.values import close
 
@@ -19,3 +20,15 @@ def stray_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[Route, st
             cause = f"{route.group!r} matches no group of this fleet{close(route.group, groups)}"
             strays.append((route, f"the route to {', '.join(route.to)} notifies nobody: {cause}"))
     return strays
+
+
+def paged_targets(document: NotifyDocument, fleet: Fleet) -> set[str]:
+    """The names of the targets that some route selects for a critical incident."""
+    strays = [route for route, _ in stray_routes(document, fleet)]
+    return {
+        name
+        for route in document.routes
+        if route not in strays
+        if "critical" in (route.severity or ("critical",)) and NoticeKind.INCIDENT in (route.kind or NoticeKind)
+        for name in route.to
+    }

@@ -5,10 +5,9 @@ from pathlib import Path
 
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
 from fleetwarden.adapters.notifications.channel import destination
-from fleetwarden.app.config.route_check import stray_routes
+from fleetwarden.app.config.route_check import paged_targets
 from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.ports.stores import Store
 
@@ -20,14 +19,7 @@ def why_nobody_is_paged(file: NotifyFile, store: Store, fleet: Fleet) -> str:
     document = file.current()
     if not document.targets:
         return ""
-    strays = [route for route, _ in stray_routes(document, fleet)]
-    paging = {
-        name
-        for route in document.routes
-        if route not in strays
-        if "critical" in (route.severity or ("critical",)) and NoticeKind.INCIDENT in (route.kind or NoticeKind)
-        for name in route.to
-    }
+    paging = paged_targets(document, fleet)
     if not paging:
         return f"no route of {NOTIFY} matches a critical incident"
     if any(_works(document.targets[name], file, store) for name in sorted(paging)):
