@@ -187,12 +187,9 @@ def test_a_database_that_other_hosts_can_reach_is_copied_and_restored_by_a_perso
     world.write("policy.yml", json.dumps(SELF_APPROVAL))
     shop.images.push("shop", "latest", "2", f"{MIGRATES}; exit 3")
     check(world)
-    eventually(lambda: "snapshots restore" in str(world.ask("/incidents")))
+    [approval] = wait_for(lambda: world.ask("/approvals?state=pending")["items"], lambda: world.run("status").out)
     assert shop.sql("select count(body) from notes") == "20"
-    copy = world.json("snapshots", "list", "shop-web")["items"][-1]
-    world.run("snapshots", "restore", "shop-web", copy["id"], "--reason", "it is damaged")
-    for approval in world.ask("/approvals?state=pending")["items"]:
-        assert world.run("approvals", "grant", approval["id"]).code == 0
+    assert world.run("approvals", "grant", approval["id"]).code == 0
     assert shop.ended("rollback") == ["succeeded"]
     shop.assert_serves_every_row()
 
@@ -211,7 +208,7 @@ def test_a_restore_that_a_newer_server_rejects_is_put_back(world, rig, shop):
     rig.docker(
         "compose", "-p", "shop", "-f", str(shop.folder / "compose.yml"), "up", "-d", "--wait", "--pull=always", "db"
     )
-    eventually(lambda: world.ask("/services/shop-db")["observed"]["ready"] == 1)
+    assert "db is copied" in world.run("snapshots", "list", "shop-web").out  # which looks at the engine again
     world.run("rollback", "shop-web", "--with-data", "--reason", "it is wrong")
     [approval] = world.ask("/approvals?state=pending")["items"]
     assert "db now has another image" in approval["reason"]
