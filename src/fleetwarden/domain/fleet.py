@@ -581,6 +581,7 @@ class ObservedService(Record, gc=False):
     released_by: str = ""  # the other tool that last changed the definition of its replicas, where known
     synced_by: str = ""  # the GitOps controller that owns the workload, if one does
     uid: str = ""  # changes when the workload is deleted and created again under the same name
+    created_at: Micros | None = None  # of the workload with that uid, where known
     generation: int | None = None  # rises with each change of the workload's specification
     precondition: str = ""  # opaque token for a conditional write, passed to the actuator in `ActuationCall.observed`
     template: str = ""  # digest of the definition of its replicas, where that is kept outside the registry

@@ -102,7 +102,9 @@ ENTRIES: Mapping[str, Entry] = {
         "[. Not autoscaled, for an invalid scaling block: {unscaled}]",
         joint=" ",
     ),
-    Found.SCALING_BLOCK_INVALID: Entry("invalid scaling block, so no autoscaling (see status)", "{services}"),
+    Found.SCALING_BLOCK_INVALID: Entry(
+        "invalid scaling block, so no autoscaling (see status)", "{services}[ ({problem})]"
+    ),
     Found.FILE_VALID: Entry("{service} is valid again"),
     Found.HOSTS_DISAGREE: Entry("The hosts disagree", "{difference}, so {consequence}"),
     Found.HOSTS_AGREE: Entry("The hosts agree again"),

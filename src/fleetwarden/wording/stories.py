@@ -189,7 +189,9 @@ def _call(facts: IncidentFacts) -> str:
         return ""
     failing = [fault for fault in facts.faults.values() if not fault.has_ended and not fault.waits_for]
     is_handled = failing and all(fault.handler is Handler.PLANE for fault in failing)
-    return "Repair in progress" if is_handled and not facts.incident.storms else ACT
+    if not is_handled or facts.incident.storms:
+        return ACT
+    return "Starting" if all(fault.only_starts for fault in failing) else "Repair in progress"
 
 
 def incident_ended(facts: IncidentFacts, speaker: Speaker, *, was_told: bool) -> Text:

@@ -19,8 +19,9 @@ from fleetwarden.adapters.signal_sources import prometheus as adapter
 from fleetwarden.adapters.signal_sources.batches import QUERIES_MAX, read_all
 from fleetwarden.adapters.signal_sources.prometheus import MARK, PrometheusSource, expression
 from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
-from fleetwarden.controllers.autoscaler.inputs import _is_partial
-from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
+from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
+from fleetwarden.controllers.autoscaler.inputs import _incomplete, _is_partial
+from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.signals.builtin import USAGE
 from fleetwarden.domain.signals.model import (
     Aggregation,
@@ -33,6 +34,7 @@ from fleetwarden.domain.signals.model import (
     SignalKind,
     SignalScope,
 )
+from fleetwarden.domain.signals.owners import SeriesOwners
 from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.signals.validation import check
 
@@ -148,7 +150,7 @@ def test_an_average_of_fewer_series_than_ready_replicas_shrinks_nothing(
 ) -> None:
     """An aggregate is one series; how many it was made of is asked for in the same query."""
     one = definition(query="avg by (service) (busy)", age_of="busy", aggregation=Aggregation.PER_REPLICA)
-    assert "count by (service) (busy)" in expression(one, counted=True)
+    assert "count by (service, " in expression(one, counted=True)
     with answering([value("a", "1"), at("a", str(NOW)), count("a", scraped)]) as url:
         found, _ = ask(url, one, "a")
     sample = found["a"]
@@ -316,7 +318,9 @@ def test_a_partial_response_of_victoriametrics_is_no_data(partial):
 def test_a_label_set_that_is_returned_twice_is_no_data():
     twice = [{"metric": {"service": "web", prometheus.MARK: "value"}, "value": [1, value]} for value in ("200", "300")]
     answer = prometheus._ANSWER.decode(json.dumps({"data": {"result": twice}}))
-    [reading] = prometheus._readings(USAGE["cpu"], [Pair(service="web", signal="cpu")], answer, "main").values()
+    [reading] = prometheus._readings(
+        USAGE["cpu"], [Pair(service="web", signal="cpu")], answer, SeriesOwners(), "main"
+    ).values()
     assert reading.reason == "the response repeats a label set"
 
 
@@ -343,3 +347,40 @@ def test_a_version_label_may_be_the_tag_of_the_running_image(label, running, par
         found, _ = ask(url, definition(), "web")
     seen = ObservedService(name="web", observed_at=1, source="test", status=ServiceStatus.UP, version=running)
     assert _is_partial(found["web"], definition(), seen) is partial
+
+
+def namesakes(*series: dict[str, Any], managed: Sequence[str] = ("prod", "staging")) -> dict[str, Reading]:
+    """Read the Deployments named web of these namespaces. The first one has the plain name."""
+    block = {"cluster": "c", "context": "c", "workload_kind": "Deployment", "name": "web"}
+    names = ["web", *(f"web.{each}" for each in managed[1:])]
+    owners = SeriesOwners(
+        Service(name=name, spec=KubernetesSpec(namespace=namespace, **block))
+        for name, namespace in zip(names, managed, strict=True)
+    )
+    times = [{**at("web", str(NOW)), "metric": {"service": "web", MARK: "at", "namespace": each}} for each in "ab"]
+    times += [{**each, "metric": each["metric"] | {MARK: "at"}, "value": [NOW, str(NOW)]} for each in series]
+    with answering([*series, *times]) as url:
+        source = PrometheusSource(SourceSpec(name="main", url=url), Path(), owners=lambda: owners)
+        found, _ = source.read({Pair(service=name, signal="jobs"): definition() for name in names})
+        source.close()
+    return {pair.service: reading for pair, reading in found.items()}
+
+
+def test_each_namesake_gets_the_series_of_its_own_namespace() -> None:
+    found = namesakes(value("web", "100", namespace="prod"), value("web", "400", exported_namespace="staging"))
+    assert {name: (each.value, each.doubt) for name, each in found.items()} == {
+        "web": (100, ""),
+        "web.staging": (400, ""),
+    }
+
+
+def test_the_series_of_an_unmanaged_namesake_is_no_data() -> None:
+    [reading] = namesakes(value("web", "400", namespace="staging"), managed=["prod"]).values()
+    assert "only one with namespace=staging" in reading.reason
+
+
+def test_a_series_that_could_be_eithers_justifies_no_scale_down() -> None:
+    found = namesakes(value("web", "500"))
+    seen = ObservedService(name="web", observed_at=0, source="", status=ServiceStatus.UP)
+    assert "may belong to web.staging" in _incomplete(found["web"], definition(), seen)
+    assert "may belong to web:" in _incomplete(found["web.staging"], definition(), seen)

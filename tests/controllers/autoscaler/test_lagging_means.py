@@ -35,6 +35,17 @@ def test_the_imported_block_does_not_overshoot(site, loads, need):
     assert max(counts) == counts[-1] == need
 
 
+def test_a_mean_that_predates_the_new_replicas_is_not_called_within_its_deadband(site):
+    site.declare(f", scaling: {IMPORTED}")
+    site.substrate.boot("web", 2)
+    site.signals = FakeSignals(aggregation=Aggregation.PER_REPLICA)
+    site.restart()
+    for _ in range(5):
+        site.signals.set("web", "mean_rps", 1.4)
+        count = site.run(5, step=5)
+    assert (count, site.plane.autoscaling.standing("web").code) == (4, "warming")
+
+
 def test_a_proven_load_is_reached_in_several_steps_without_waiting_for_the_range(site):
     assert counts_under(site, (8.3,), range_s=5)[10:] == [12] * 15
 

@@ -6,10 +6,11 @@ import msgspec
 import pytest
 
 from fleetwarden.app.autoscaling.status import ScalingViews
+from fleetwarden.controllers.admission.drift import DriftDetector
 from fleetwarden.controllers.autoscaler.controller import CADENCE
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Fenced, StoreUnavailable
-from fleetwarden.domain.fleet import DesiredState
+from fleetwarden.domain.fleet import DesiredState, ObservedService, ScalingError, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.signals.model import NoSample, Pair, SampleFault
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
@@ -156,3 +157,30 @@ def test_a_manifest_that_keeps_resetting_the_count_is_one_page_that_says_what_to
     page, warning = (each for each in notices if "change" in each.detail)
     assert (warning.severity, page.severity) == ("warning", "critical")
     assert "remove replicas from its manifest" in page.summary
+
+
+@pytest.mark.parametrize("error", [None, ScalingError(field="maxReplicas", reason="unknown key", line=1)])
+def test_a_count_that_the_autoscaler_has_overruled_does_not_return_without_the_block(timed: Bench, error) -> None:
+    adopted = msgspec.structs.replace(scaled(cooldown_s=0), replicas_unmanaged=True)
+    world = Scaling(timed, adopted)
+    for by_hand in (None, None, 1, None, None):
+        if by_hand:
+            timed.substrate.scaled("web", by_hand, by="kubectl")
+        world.load(40)
+        world.round()
+    assert (world.count(), len(timed.store.read(lambda tx: tx.foreign.standing()))) == (4, 1)
+    world.declare(msgspec.structs.replace(adopted, scaling=None, scaling_error=error))
+    world.round()
+    world.round()
+    assert world.count() == 4
+
+
+def test_the_count_of_a_recreated_autoscaled_workload_is_no_drift(timed: Bench) -> None:
+    world = Scaling(timed)
+    world.round()
+    timed.clock.advance(60)
+    now, files = timed.clock.now(), timed.files.current()
+    seen = ObservedService(name="web", observed_at=now, source="", status=ServiceStatus.UP, total=1, created_at=now - 1)
+    detector = DriftDetector(timed.store, hold_s=600)
+    timed.store.transact("judge", lambda tx: detector.judge(tx, files, {"web": seen}))
+    assert timed.store.read(lambda tx: (list(tx.foreign.standing()), tx.baselines.of("web").replicas)) == ([], 1)

@@ -45,6 +45,13 @@ def test_each_limit_is_named_once_also_across_a_restart(bench, fields, cause):
     assert after(world, 7, 300) == [notice]
 
 
+def test_a_shortfall_ends_soon_after_the_load_fits(bench):
+    world = Scaling(bench, scaled(max=2))
+    after(world, 7, 50)
+    after(world, 2, 20)
+    assert alerts(bench.store, "shortfall") == [("shortfall:web", False), ("shortfall:web", True)]
+
+
 def test_a_dip_does_not_end_a_shortfall_but_a_recovery_does(bench):
     world = Scaling(bench, scaled(max=2))
     for minutes, load, notices in ((7, 50, 1), (1, 20, 1), (7, 50, 1), (7, 20, 1), (7, 50, 2)):

@@ -30,3 +30,14 @@ def test_demand_above_the_activation_threshold_wakes_it_at_a_limited_pace(sqlite
     assert [poller.run(), poller.run()] == [True, False]
     bench.clock.advance(BACKOFF_S)
     assert poller.run()
+
+
+def test_no_cooldown_delays_the_step_from_zero(sqlite):
+    bench = Bench(sqlite.open(), sqlite.clock)
+    bench.substrate.boot("web", 2)
+    world = Scaling(bench, scaled(min=0, cooldown_s=300, scale_down_stabilization_samples=1))
+    for load, count in ((0, 0), (30, 3), (60, 3)):
+        world.load(load)
+        world.round()
+        assert world.count() == count
+    assert world.code() == "skip_cooldown"

@@ -4,8 +4,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
+from fleetwarden.domain.actions import Revision
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown, first_cooldown
+from fleetwarden.domain.fleet import ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.releases.history import History, Origin, Release
+from fleetwarden.domain.specs.scaling import ScalingBlock
 
 NOW = 1_000_000 * SECOND
 
@@ -45,3 +50,23 @@ def test_no_change_yet_is_over_and_an_unknown_outcome_is_unknown() -> None:
 @given(st.integers(0, 10**7))
 def test_a_cooldown_of_zero_is_none(ago: int) -> None:
     assert cooldown(NOW - ago, NOW, 0).state is CooldownState.OVER
+
+
+@pytest.mark.parametrize(
+    ("ready_s", "scaled_s", "until_s"),
+    [(1120, None, 1420), (None, None, 1500), (1120, 1150, None), (1120, 900, 1420)],
+    ids=["new", "still loading", "scaled before", "scaled before it was recreated"],
+)
+def test_the_first_scale_down_waits_one_cooldown_from_readiness(ready_s, scaled_s, until_s):
+    ready_at, scaled_at, until = (each and each * SECOND for each in (ready_s, scaled_s, until_s))
+    release = Release(
+        number=1,
+        revision=Revision(version="1"),
+        origin=Origin.FOUND,
+        at=1000 * SECOND,
+        phase=Phase.UNVERIFIED,
+        ready_at=ready_at,
+    )
+    seen = ObservedService(name="web", observed_at=0, source="", status=ServiceStatus.UP, created_at=999 * SECOND)
+    history = History(service="web", releases=(release,))
+    assert first_cooldown(ScalingBlock(line=1), history, seen, scaled_at, 1200 * SECOND).until == until

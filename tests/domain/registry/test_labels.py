@@ -4,10 +4,12 @@ import pytest
 
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.app.plugins.substrates import BUILT_IN
+from fleetwarden.controllers.maintenance.configuration import _registry_problem
 from fleetwarden.domain.registry.labels import settings_among
 from fleetwarden.domain.registry.parser import read_fleet
 from fleetwarden.domain.registry.selectors import Selected, with_selected
 from fleetwarden.domain.specs.follow import FollowBlock
+from fleetwarden.wording.sentences import Speaker
 
 COMPOSE = {"docker": {"compose": {"project": "shop", "service": "web"}}}
 STATEFUL = {
@@ -258,3 +260,10 @@ def test_an_invalid_opt_in(entry):
 def test_approve_and_notes_apply_to_the_selectors_updates(label, value, setting, warns):
     fleet, warnings = labelled({label: value}, selector=", follow: digest")
     assert (getattr(fleet.services["web"].follow, label), f"label {label}" in warnings) == (setting, warns)
+
+
+@pytest.mark.parametrize("labels", [{"scaling": "{maxReplicas: 4}"}, {"scalling": "{max: 4, signal: cpu, target: 50}"}])
+def test_an_invalid_scaling_label_is_notified_and_leaves_the_count_alone(labels):
+    fleet, _ = labelled(labels)
+    assert fleet.services["web"].count_as_found
+    assert f"web (label {next(iter(labels))}: " in Speaker({}).whole(_registry_problem(fleet))

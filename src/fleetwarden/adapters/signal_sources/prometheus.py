@@ -8,7 +8,6 @@ a cache replayed or mixed up.
 
 import math
 import re
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -19,9 +18,11 @@ from fleetwarden.adapters.signal_sources.batches import QUERY_S, BatchedSource, 
 from fleetwarden.adapters.signal_sources.http_client import HttpClient
 from fleetwarden.domain.autoscaling.averages import REPLICA_LABELS
 from fleetwarden.domain.errors import Retryable
+from fleetwarden.domain.events.workloads import PLACE_LABELS
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
+from fleetwarden.domain.signals.owners import SeriesOwners
 from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.signal_pages import ResponseValidator
@@ -69,13 +70,18 @@ def expression(definition: Definition, *, counted: bool = False, digest: str = "
     `counted` adds the series count, which aggregation hides. `digest` is echoed with the scrape times.
     """
     selector = definition.age_of or definition.query
-    by = f" by ({definition.by})" if definition.by else ""
+    by = f" by ({_grouping(definition)})" if definition.by else ""
     times = f"min{by} (timestamp({selector}))"
     end = "\n" if "#" in definition.query else ""  # a comment must not swallow what follows the query
     parts = [(definition.query + end, "value"), (_echoing(times, digest), "at")]
     if counted:
         parts.append((f"count{by} ({selector})", "count"))
     return _marked(parts)
+
+
+def _grouping(definition: Definition) -> str:
+    """Namesakes in different places each need their own scrape time and count."""
+    return ", ".join(dict.fromkeys((definition.by, *PLACE_LABELS)))
 
 
 def _live_expression(definition: Definition, digest: str = "") -> str | None:
@@ -92,7 +98,7 @@ def _live_expression(definition: Definition, digest: str = "") -> str | None:
         instant = token["metric"] == metric and not token["modifier"]  # a range loses ended series by itself
         return f"({token[0]} and timestamp({token[0]}) {fresh})" if instant else token[0]
 
-    times = f"by ({definition.by}) (timestamp({selector}) {fresh})"
+    times = f"by ({_grouping(definition) if definition.by else ''}) (timestamp({selector}) {fresh})"
     value = _TOKEN.sub(filtered, definition.query) + "\n"
     return _marked([(value, "value"), (_echoing(f"min {times}", digest), "at"), (f"count {times}", "count")])
 
@@ -121,8 +127,11 @@ def _stale(series: _Series, definition: Definition) -> bool:
 class PrometheusSource(BatchedSource[_Response]):
     """One Prometheus server. `folder` is the base for its secret files."""
 
-    def __init__(self, spec: SourceSpec, folder: Path, *, among: int = 1) -> None:
+    def __init__(
+        self, spec: SourceSpec, folder: Path, *, among: int = 1, owners: Callable[[], SeriesOwners] = SeriesOwners
+    ) -> None:
         super().__init__(spec.name, among=among)
+        self._owners = owners
         self._http = HttpClient(spec, folder)
 
     def close(self) -> None:
@@ -178,7 +187,7 @@ class PrometheusSource(BatchedSource[_Response]):
     def _readings(
         self, definition: Definition, pairs: Sequence[Pair], response: _Response, validator: ResponseValidator | None
     ) -> tuple[dict[Pair, Reading], str]:
-        found = _readings(definition, pairs, response, self.name)
+        found = _readings(definition, pairs, response, self._owners(), self.name)
         if validator is not None:
             found = validator.validated(definition, _echoed(response, validator.digest(definition)), found)
         return found, _unusable(found.values())
@@ -192,13 +201,9 @@ def _unusable(readings: Iterable[Reading]) -> str:
     return ""
 
 
-def _oldest(first: float, other: float) -> float:
-    """Return the earlier of two times in seconds, or NaN if either is invalid."""
-    fit = abs(first) <= TIME_MAX_S and abs(other) <= TIME_MAX_S
-    return min(first, other) if fit else math.nan
-
-
-def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, source: str) -> dict[Pair, Reading]:
+def _readings(
+    definition: Definition, pairs: Sequence[Pair], answer: _Response, owners: SeriesOwners, source: str
+) -> dict[Pair, Reading]:
     series = answer.data.result
     # A warning may mean a partial response.  Some versions list advice on the query there too, which does not.
     warning = next((text for text in answer.warnings if not text.startswith("PromQL info")), None)
@@ -210,78 +215,95 @@ def _readings(definition: Definition, pairs: Sequence[Pair], answer: _Response, 
     if not series:
         return {pair: no_sample(pair, SampleFault.MISSING, "the query has no result", source) for pair in pairs}
     limit = VECTOR_SERIES_MAX if definition.by else SERIES_MAX
-    valued = sum(entry.metric.get(MARK) not in ("at", "count") for entry in series)
+    valued = sum(map(_is_value, series))
     if valued > limit:
         message = f"{valued} series, {limit} are allowed"
         return {pair: no_sample(pair, SampleFault.TOO_MANY_SERIES, message, source) for pair in pairs}
-    if (
-        len({frozenset(entry.metric.items()) for entry in series if entry.metric.get(MARK) not in ("at", "count")})
-        < valued
-    ):
+    if len({frozenset(entry.metric.items()) for entry in series if _is_value(entry)}) < valued:
         return {
             pair: no_sample(pair, SampleFault.MISMATCH, "the response repeats a label set", source) for pair in pairs
         }
-    values: dict[str, list[float]] = {}
-    times: dict[str, float] = {}
-    versions: dict[str, dict[str, list[float]]] = {}
-    counts: dict[str, int] = {}
+    named: dict[str, list[_Series]] = {}
     for entry in series:
-        key = entry.metric.get(definition.by, "") if definition.by else ""
-        try:
-            number = float(entry.value[1])
-        except ValueError:
-            number = math.nan
-        if entry.metric.get(MARK) == "count":
-            counts[key] = int(number) if 0 <= number <= VECTOR_SERIES_MAX else 0
-        elif entry.metric.get(MARK) == "at":
-            times[key] = _oldest(number, times.get(key, number))
-        else:
-            values.setdefault(key, []).append(number)
-            if "version" in entry.metric:
-                versions.setdefault(key, {}).setdefault(entry.metric["version"], []).append(number)
-    if definition.aggregation is Aggregation.PER_REPLICA:
-        counts = _with_value(counts, series, definition.by)
-    return {
-        pair: _reading(definition, pair, key, values, times, versions, counts, source)
-        for pair in pairs
-        for key in ((pair.service if definition.by else ""),)
-    }
-
-
-def _with_value(counts: Mapping[str, int], series: Sequence[_Series], by: str) -> dict[str, int]:
-    """Lower each service's count of series to its replicas that have a value: one that was scraped once has no rate."""
-    of_replicas = (entry for entry in series if not REPLICA_LABELS.isdisjoint(entry.metric))
-    valued = Counter(entry.metric.get(by, "") for entry in of_replicas if entry.metric.get(MARK) not in ("at", "count"))
-    return {key: min(count, valued.get(key, count)) for key, count in counts.items()}
-
-
-def _reading(
-    definition: Definition,
-    pair: Pair,
-    key: str,
-    values: Mapping[str, list[float]],
-    times: Mapping[str, float],
-    versions: Mapping[str, Mapping[str, list[float]]],
-    counts: Mapping[str, int],
-    source: str,
-) -> Reading:
-    found = values.get(key)
-    if not found and values.keys() == {""}:
+        named.setdefault(entry.metric.get(definition.by, ""), []).append(entry)
+    if not definition.by:
+        return {pair: _reading(definition, pair, series, source) for pair in pairs}
+    if {name for name, entries in named.items() if any(map(_is_value, entries))} == {""}:
         message = f"no series in the response has the label {definition.by}: keep it in the query's aggregation"
-        return no_sample(pair, SampleFault.MISSING, message, source, Rejection.SCOPE.value)
-    if not found:
-        message = (
-            (f"the response has no series with {definition.by}={key}") if definition.by else "the query has no result"
-        )
+        return {pair: no_sample(pair, SampleFault.MISSING, message, source, Rejection.SCOPE.value) for pair in pairs}
+    return {pair: _owned_reading(definition, pair, named, owners, source) for pair in pairs}
+
+
+def _is_value(entry: _Series) -> bool:
+    return entry.metric.get(MARK) not in ("at", "count")
+
+
+def _place(entry: _Series) -> frozenset[tuple[str, str]]:
+    return frozenset((label, entry.metric[label]) for label in PLACE_LABELS if label in entry.metric)
+
+
+def _owned_reading(
+    definition: Definition, pair: Pair, named: Mapping[str, Sequence[_Series]], owners: SeriesOwners, source: str
+) -> Reading:
+    """Read the series that belong to the service, with the scrape times and counts of the same places."""
+    own, rivals, elsewhere = list[_Series](), set[str](), ""
+    for name in owners.names_of(pair.service):
+        places = set()
+        for entry in filter(_is_value, named.get(name, ())):
+            if pair.service in (candidates := owners.of(name, entry.metric)):
+                own.append(entry)
+                places.add(_place(entry))
+                rivals.update(candidates)
+            elif place := _place(entry):
+                elsewhere = f", only one with {', '.join(map('='.join, sorted(place)))}"
+        marks = (entry for entry in named.get(name, ()) if not _is_value(entry))
+        own += [entry for entry in marks if any(place <= _place(entry) for place in places)]
+    if not own:
+        names = " or ".join(sorted(owners.names_of(pair.service)))
+        whose = f" that belongs to {pair.service}" if elsewhere else ""
+        message = f"the response has no series with {definition.by}={names}{whose}{elsewhere}"
         return no_sample(pair, SampleFault.MISSING, message, source)
-    if key not in times or math.isnan(times[key]):
+    reading = _reading(definition, pair, own, source)
+    if isinstance(reading, Sample) and (others := sorted(rivals - {pair.service})):
+        doubt = f"its series may belong to {', '.join(others[:3])}: keep the label namespace in the query"
+        return msgspec.structs.replace(reading, doubt=doubt)
+    return reading
+
+
+def _number(entry: _Series) -> float:
+    try:
+        return float(entry.value[1])
+    except ValueError:
+        return math.nan
+
+
+def _count(series: Sequence[_Series], values: Sequence[_Series], *, mean: bool) -> int:
+    """The number of series behind the values. A mean leaves out replicas without a value, such as a first scrape."""
+    counts = [_number(entry) for entry in series if entry.metric.get(MARK) == "count"]
+    if not counts:
+        return len(values)
+    count = int(sum(counts)) if all(0 <= each <= VECTOR_SERIES_MAX for each in counts) else 0
+    of_replicas = sum(not REPLICA_LABELS.isdisjoint(entry.metric) for entry in values)
+    return min(count, of_replicas or count) if mean else count
+
+
+def _reading(definition: Definition, pair: Pair, series: Sequence[_Series], source: str) -> Reading:
+    """Combine the series of one service."""
+    values = list(filter(_is_value, series))
+    if not values:
+        return no_sample(pair, SampleFault.MISSING, "the query has no result", source)
+    times = [_number(entry) for entry in series if entry.metric.get(MARK) == "at"]
+    if not times or not all(abs(each) <= TIME_MAX_S for each in times):
         message = "the scrape time of its source metric is unknown"
         return no_sample(pair, SampleFault.STALE, message, source, Rejection.MISSING_TIMESTAMP.value)
-    mean = definition.aggregation is Aggregation.PER_REPLICA
+    found, mean = list(map(_number, values)), definition.aggregation is Aggregation.PER_REPLICA
     value = sum(found) / len(found) if mean else sum(found)
     if (lowest := min(found)) < 0:  # a negative value must not lower a sum unnoticed
         value = lowest
-    known = versions.get(key, {})
+    known: dict[str, list[float]] = {}
+    for entry, number in zip(values, found, strict=True):
+        if "version" in entry.metric:
+            known.setdefault(entry.metric["version"], []).append(number)
     return Sample(
         service=pair.service,
         signal=pair.signal,
@@ -290,8 +312,8 @@ def _reading(
         aggregation=definition.aggregation,
         unit=definition.unit,
         scope=definition.scope,
-        observed_at=from_wall(int(times[key] * SECOND)),
+        observed_at=from_wall(int(min(times) * SECOND)),
         version="+".join(sorted(known)[:4]),  # a mix matches no version, which blocks scaling down
-        series=counts.get(key, len(found)),
+        series=_count(series, values, mean=mean),
         by_version={version: sum(own) / (len(own) if mean else 1) for version, own in known.items()},
     )

@@ -74,7 +74,13 @@ class Autoscaling:
     ) -> None:
         self.settings = settings
         supervision.signals_every(settings.fleet_autoscaler_interval)
-        self.sources = signal_sources.build(settings, store, injected, UsageSignals(configuration, usage))
+        self.sources = signal_sources.build(
+            settings,
+            store,
+            injected,
+            UsageSignals(configuration, usage),
+            lambda: configuration.current().last_good_fleet,
+        )
         self.desk = IntentWriter(
             store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
         )

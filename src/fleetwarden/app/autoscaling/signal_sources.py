@@ -28,9 +28,11 @@ from fleetwarden.controllers.signals.outages import SourceOutages
 from fleetwarden.controllers.signals.pushed import PushedSignals
 from fleetwarden.controllers.signals.queried import QueriedSamples
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
+from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, USAGE, shipped_signals, with_shipped
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, SampleFault
+from fleetwarden.domain.signals.owners import SeriesOwners
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, SignalsDocument
 from fleetwarden.domain.signals.query import SignalCaps, SignalFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
@@ -53,7 +55,10 @@ class DefinedSignals:
         store: Store,
         gauges: QueueGauges | None = None,
         usage: UsageSignals | None = None,
+        fleet: Callable[[], Fleet] = Fleet,
     ) -> None:
+        self._fleet = fleet
+        self._indexed: tuple[Fleet | None, SeriesOwners] = (None, SeriesOwners())
         self._document = document
         self._folder = folder
         self._gauges = gauges
@@ -111,6 +116,11 @@ class DefinedSignals:
         servers = [(self._source(document, name), definitions) for name, definitions in by_source.items()]
         results = read_all(servers, within_s=min(POLL_S_MAX, document.caps.timeout_s))
         return {pair: reading for found, _ in results for pair, reading in found.items()}
+
+    def _owners(self) -> SeriesOwners:
+        if (fleet := self._fleet()) is not self._indexed[0]:
+            self._indexed = fleet, SeriesOwners(fleet.services.values())
+        return self._indexed[1]
 
     def _now(self) -> Micros:
         return self._store.read(lambda tx: tx.now())
@@ -179,7 +189,7 @@ class DefinedSignals:
             if name not in self._known:
                 spec, source_count = document.sources[name], len(document.sources)
                 self._known[name] = (
-                    PrometheusSource(spec, self._folder, among=source_count)
+                    PrometheusSource(spec, self._folder, among=source_count, owners=self._owners)
                     if name in document.prometheus
                     else DirectSource(spec, self._folder, self._now, among=source_count)
                 )
@@ -217,7 +227,11 @@ class SignalSources:
 
 
 def build(
-    settings: Settings, store: Store, injected: SignalProvider | None, usage: UsageSignals | None = None
+    settings: Settings,
+    store: Store,
+    injected: SignalProvider | None,
+    usage: UsageSignals | None = None,
+    fleet: Callable[[], Fleet] = Fleet,
 ) -> SignalSources:
     """The provider of this plane.  Raises Misconfigured for an injected one that cannot be read safely."""
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
@@ -247,7 +261,7 @@ def build(
             known[0] = (current, with_built_ins)
         return with_built_ins
 
-    defined = DefinedSignals(document, settings.config_dir, store, gauges, usage)
+    defined = DefinedSignals(document, settings.config_dir, store, gauges, usage, fleet)
     return SignalSources(defined, document, file, authenticator, defined.close)
 
 

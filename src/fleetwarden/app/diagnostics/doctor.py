@@ -152,7 +152,7 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     unscaled = {(error.file, error.line) for each in fleet.services.values() if (error := each.scaling_error)}
     checks = (throttle_warnings, target_warnings, overlap_warnings)
     advice = (
-        overlap_warnings(policy, fleet)
+        (*overlap_warnings(policy, fleet), *throttle_warnings(policy, fleet))
         if select
         else (*policy.warnings, *(each for check in checks for each in check(policy, fleet)))
     )

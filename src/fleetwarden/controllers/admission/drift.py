@@ -51,6 +51,7 @@ log = structlog.get_logger(__name__)
 ACTOR = "reconciler"
 BATCH_MAX = 200  # services per transaction: a first observation of the fleet must not block admission or lease renewal
 REMOVED_BLOCK = "its removed scaling block"
+RECREATION = "its recreation"
 REMOVED_HOLD_MIN_S = 60.0  # a block that is missing for a moment stops no replica, however short its cooldown
 
 
@@ -62,6 +63,7 @@ class _Finding(Record):
     baseline: Baseline
     changes: tuple[Change, ...] = ()
     resumed: bool = False  # started externally
+    recreated: bool = False
 
 
 class DriftDetector:
@@ -236,7 +238,7 @@ class DriftDetector:
                     field=change.field,
                     before=change.before,
                     after=change.after,
-                    writer=_writer(finding.observed, change.field),
+                    writer=RECREATION if finding.recreated else _writer(finding.observed, change.field),
                     hold_until=tx.now() + self._hold if counted and not agreed else None,
                     pauses=second,
                     status=ForeignState.AGREED if agreed else ForeignState.HELD,
@@ -327,16 +329,28 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
     ):
         return None
     resumed = before is not None and before.stopped is True and observed.presence is Presence.STARTED
-    return _Finding(service=service, observed=observed, baseline=baseline, changes=changes, resumed=resumed)
+    return _Finding(
+        service=service,
+        observed=observed,
+        baseline=baseline,
+        changes=changes,
+        resumed=resumed,
+        recreated=before is not None and _is_recreated(before, observed),
+    )
 
 
 def _foreign(service: Service, before: Baseline, observed: ObservedService) -> tuple[Change, ...]:
     """Drift since the baseline, except in fields that another controller owns or that are left as found."""
+    starts_anew = service.scaling is not None and service.count_wish is None and _is_recreated(before, observed)
     ignored = {
-        ForeignField.REPLICAS: service.count_as_found or not_ours(service, Kind.SCALE) is not None,
+        ForeignField.REPLICAS: service.count_as_found or not_ours(service, Kind.SCALE) is not None or starts_anew,
         ForeignField.VERSION: service.capabilities.adopts and not service.version,
     }
     return tuple(change for change in changes_since(before, observed) if not ignored.get(change.field))
+
+
+def _is_recreated(before: Baseline, observed: ObservedService) -> bool:
+    return (observed.created_at or 0) > before.at
 
 
 def _resumed(tx: Tx, name: str) -> None:

@@ -347,7 +347,9 @@ def cooldown_over(context: PolicyContext, subject: Subject) -> Block | None:
     service, request = _service(context, subject), subject.request
     if service is None or service.scaling is None:
         return None
-    pause_s = service.scaling.cooldown_s(up=request.direction == "up")
+    pause_s = service.scaling.cooldown_s(
+        up=request.direction == "up", from_zero=request.params.get("from_replicas") == 0
+    )
     found = cooldown(context.ahead.last_scale(service.name), context.tx.now(), pause_s, skew_s=subject.limits.skew_s)
     if found.state is CooldownState.OVER:
         return None

@@ -56,9 +56,10 @@ class TickInputs:
     Per pair, `readings` is the validated reading, `used` the last consumed sample's time, and `thin` why a valid sample
     cannot justify scaling down. Per row, `skipped` is why it was skipped, `grow_only` the reason that replaces a
     scale-down, and `diluted` describes an average that replicas without a sample have brought down to its target.
+    `lagging` has the rows with a mean that was lowered, because it still describes fewer replicas.
     """
 
-    __slots__ = ("columns", "diluted", "grow_only", "readings", "skipped", "thin", "used")
+    __slots__ = ("columns", "diluted", "grow_only", "lagging", "readings", "skipped", "thin", "used")
 
     def __init__(
         self,
@@ -75,6 +76,7 @@ class TickInputs:
         self.used = used
         self.grow_only: dict[int, Reason] = {}
         self.diluted: dict[int, str] = {}
+        self.lagging: set[int] = set()
 
     def of(self, table: BlockTable, row: int) -> list[Reading]:
         """The readings of one row's signals."""
@@ -91,6 +93,9 @@ class TickInputs:
         for row in self.diluted:
             if verdicts.reason[row] in (Reason.AT_TARGET, Reason.DEADBAND):
                 verdicts.reason[row] = Reason.NOT_PLACED
+        for row in self.lagging:
+            if verdicts.reason[row] in (Reason.AT_TARGET, Reason.DEADBAND):
+                verdicts.reason[row] = Reason.WARMING
 
     def used_of(self, table: BlockTable, row: int) -> dict[str, Micros]:
         """Return the time of the last consumed sample of each of the row's signals."""
@@ -149,8 +154,9 @@ def collect_inputs(
             seen, overlap = observed.get(pair.service), ""
             reading = reading if seen is None else _over_ready_replicas(table, number, reading, definition, seen)
             if average:
-                reading = _without_lag(means, reading, float(table.pair_target[number]), definition, seen, now)
-                columns.value[number] = _average(table, inputs, number, reading, definition, seen)
+                mean = _without_lag(means, reading, float(table.pair_target[number]), definition, seen, now)
+                inputs.lagging.update([int(table.pair_row[number])] * (mean.value < reading.value))
+                columns.value[number] = _average(table, inputs, number, mean, definition, seen)
             else:
                 columns.value[number], overlap = _total(table, memory, number, reading, definition)
             columns.fault[number] = 0
@@ -382,6 +388,8 @@ def _recount(table: BlockTable, memory: TrackingState, row: int, seen: ObservedS
 
 def _incomplete(sample: Sample, definition: Definition | None, seen: ObservedService | None) -> str:
     """Return why this sample cannot justify scaling down, or ""."""
+    if sample.doubt:
+        return sample.doubt
     if sample.confidence < CONFIDENT:
         return f"its source reports confidence {sample.confidence:.0%}, and {CONFIDENT:.0%} is required to scale down"
     partial = _is_partial(sample, definition, seen)

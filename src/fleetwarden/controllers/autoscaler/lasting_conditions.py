@@ -1,4 +1,4 @@
-"""Timers for a condition of autoscaled services: it is a concern once it lasts, and until it has stayed away as long.
+"""Timers for a condition of autoscaled services: it is a concern once it lasts, and until it has stayed away.
 
 The timers are in memory, so a condition that ends in time writes nothing.
 """
@@ -22,17 +22,18 @@ from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339, seconds
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.stores import Store, Tx
 
-LASTING: Final[Micros] = 300 * SECOND  # before a condition is notified, and before it counts as over
+LASTING: Final[Micros] = 300 * SECOND  # before a condition is notified
 NOTICES_MAX: Final = 64  # per tick
 
 
 class LastingCondition:
     """Tracks one condition under the autoscaler's lease, for the live services that the plane scales itself.
 
-    A tick with a reason in `no_evidence` neither starts nor ends the condition.
+    A tick with a reason in `no_evidence` neither starts nor ends the condition. It is over after `absent` without it.
     """
 
-    def __init__(self, store: Store, topic: Topic, no_evidence: Collection[Reason]) -> None:
+    def __init__(self, store: Store, topic: Topic, no_evidence: Collection[Reason], absent: Micros = LASTING) -> None:
+        self._absent = absent
         self._store = store
         self._topic = topic
         self._no_evidence = no_evidence
@@ -70,7 +71,7 @@ class LastingCondition:
         subjects = self._by_subject({name: cause_of(row) for name, row in active.items()}, self._notified)
         notified = self._notified
         notified |= dict.fromkeys((self._since.keys() | subjects.keys()) & notified.keys(), tick.at)
-        over = [subject for subject, last in notified.items() if tick.at - last >= LASTING]
+        over = [subject for subject, last in notified.items() if tick.at - last >= self._absent]
         due: list[Concern] = []
         for subject, names in subjects.items():
             since = min(self._since[name] for name in names)

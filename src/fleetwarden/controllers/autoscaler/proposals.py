@@ -12,7 +12,7 @@ from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
-from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown, first_cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts
 from fleetwarden.domain.autoscaling.tracking.rates import next_increase_s, with_rates
@@ -99,6 +99,9 @@ class ProposalBuilder:
         with_behavior = [table.names[row] for row in chosen if table.with_behavior[row]]
         last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, with_behavior, look.at))
         floors = inputs.columns.floors(table, look.at)
+        shrinking = [table.names[row] for row in chosen if verdicts.desired[row] < inputs.columns.current[row]]
+        adopted = [name for name in shrinking if services[name].capabilities.adopts]
+        histories = self._store.read(lambda tx: {name: tx.releases.of(name) for name in adopted}) if adopted else {}
         found: dict[str, ScaleCandidate] = {}
         for row in chosen:
             name, block = table.names[row], table.blocks[row]
@@ -106,10 +109,12 @@ class ProposalBuilder:
             pause = cooldown(
                 last.get(name),
                 look.at,
-                block.cooldown_s(up=desired > current),
+                block.cooldown_s(up=desired > current, from_zero=current == 0),
                 unsettled=unsettled.get(name, ""),
                 skew_s=self._skew_s,
             )
+            if pause.state is CooldownState.OVER and name in histories:
+                pause = first_cooldown(block, histories[name], look.seen[name], last.get(name), look.at)
             if pause.state is not CooldownState.OVER:
                 running = pause.state is CooldownState.RUNNING
                 self.cooling[name] = pause

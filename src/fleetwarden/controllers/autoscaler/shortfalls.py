@@ -13,6 +13,7 @@ from fleetwarden.domain.autoscaling.tracking.columns import Seen
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.ports.stores import Store
 
 _CAUSES: Final = {  # by the code of an evaluation
@@ -23,6 +24,7 @@ _CAUSES: Final = {  # by the code of an evaluation
     "skip_override": Found.LIMIT_OVERRIDE,
     "intent_accepted": Found.LIMIT_STEP,
 }
+RECOVERED: Final = 75 * SECOND  # a dip of one tick at the default interval does not end a shortfall
 _SILENT_REPLICAS: Final = Reason.NOT_PLACED.code
 _NO_EVIDENCE: Final = (
     Reason.NO_NEWS,
@@ -37,7 +39,7 @@ class ShortfallNotifier(LastingCondition):
     """Checks each tick's results, under the autoscaler's lease."""
 
     def __init__(self, store: Store) -> None:
-        super().__init__(store, Topic.SHORTFALL, _NO_EVIDENCE)
+        super().__init__(store, Topic.SHORTFALL, _NO_EVIDENCE, RECOVERED)
 
     def note(self, tick: TickSnapshot, columns: Seen, services: Mapping[str, Service], fence: LeaseFence) -> None:
         """Raises Fenced or StoreUnavailable."""

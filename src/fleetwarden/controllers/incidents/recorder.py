@@ -76,6 +76,7 @@ class FaultRecorder:
         self._delays = delays
         self.has_suspects = False  # whether the last pass found a service that has a fault, or may get one
         self._shortages: dict[str, Shortage] = {}
+        self._at_zero: set[str] = set()  # as last observed
         self._presumed_jobs: list[str] = []
         self._concerns = ConcernTracker(store, warnings.TOPICS)
 
@@ -138,14 +139,18 @@ class FaultRecorder:
 
         Also note the workloads that are taken for jobs, since the same judgement finds those.
         """
-        current = self._not_simply_up(files, seen, statuses)
+        current, at_zero = self._not_simply_up(files, seen, statuses), self._at_zero
+        self._at_zero = {name for name, each in seen.items() if not each.total and each.status is ServiceStatus.UP}
         if not current:
             self._shortages, self._presumed_jobs = {}, []
             return []
         declared = [name for name in current if name in files.fleet.services]
         now, fleet = self._store.read(lambda tx: (tx.now(), effective_configuration(tx, files, declared).fleet))
         judged = {name: judge(fleet.services.get(name), observed) for name, observed in current.items()}
-        after = {name: continued(self._shortages.get(name), judged[name], current[name], now) for name in current}
+        after = {
+            name: continued(self._shortages.get(name), judged[name], current[name], now, was_at_zero=name in at_zero)
+            for name in current
+        }
         self._shortages = {name: shortage for name, shortage in after.items() if shortage is not None}
         self._presumed_jobs = [name for name, found in judged.items() if found is Availability.PRESUMED_JOB]
         return [name for name, each in self._shortages.items() if each.seen_at - each.since >= OUTAGE_MIN]

@@ -39,6 +39,7 @@ from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
 
 RECURS_WITHIN: Micros = 3600 * SECOND
+WAKES_WITHIN: Micros = 60 * SECOND  # from a scale to the start of its replicas
 NEEDS_MAX = 200
 DETAILED_MAX = 100  # more faults are a storm, whose message names no release and offers no restart
 RECENT_UPDATE: Micros = 7 * 86_400 * SECOND
@@ -80,7 +81,9 @@ def situations(
             observed=observed,
             final=observed is not None and observed.source == FROM_ALERTS,
             shortage=shortages.get(name),
-            first_start=name in shortages and observed is not None and _is_first_start(history, observed),
+            first_start=name in shortages
+            and observed is not None
+            and (_is_first_start(history, observed) or _is_waking(tx, shortages[name], observed)),
             recurs=name in recently_failed,
             verified_at=_verified_at(tx, name) if fault is not None and fault.has_ended else 0,
             needs=_needs(service, services),
@@ -149,6 +152,18 @@ def _is_first_start(history: History, observed: ObservedService) -> bool:
         return False
     has_run_before = bool(observed.revisions or history.ready)  # according to the substrate or to the plane
     return not has_run_before
+
+
+def _is_waking(tx: Tx, shortage: Shortage, observed: ObservedService) -> bool:
+    """Whether its replicas are in their start after it was scaled to zero, and none of them has failed."""
+    if not shortage.outage or has_failed(observed) or any(each.restarts for each in observed.instances):
+        return False
+    if shortage.from_zero:
+        return True
+    # The plane may have missed the time at zero, or have restarted since.
+    began = min(shortage.since, shortage.started_at or shortage.since)
+    scales = tx.outbox.list(Page(kind=Kind.SCALE, target=observed.name, since=began - WAKES_WITHIN, limit=20))
+    return any(each.state is OutboxState.SUCCEEDED and each.request.evidence.facts.get("total") == 0 for each in scales)
 
 
 def _verified_at(tx: Tx, name: str) -> Micros:

@@ -142,9 +142,8 @@ class ConfigurationMonitor:
 
 def _registry_problem(fleet: Fleet) -> Reason | None:
     """Return the worst problem of the registry, however many entries it affects."""
-    unscaled = ", ".join(
-        sorted(name for name, each in fleet.services.items() if each.scaling_error is not None)[:NAMED_MAX]
-    )
+    errors = {name: each.scaling_error for name, each in fleet.services.items() if each.scaling_error is not None}
+    unscaled = ", ".join(sorted(errors)[:NAMED_MAX])
     if fleet.error:
         return Found.REGISTRY_UNUSABLE.of(problem=_clipped(fleet.error))
     if fleet.outdated:
@@ -155,7 +154,11 @@ def _registry_problem(fleet: Fleet) -> Reason | None:
         return Found.REGISTRY_ENTRY_INVALID.of(
             problem=_clipped(fleet.problems[0]), services=rejected, unscaled=unscaled, kept=kept
         )
-    return Found.SCALING_BLOCK_INVALID.of(services=unscaled) if unscaled else None
+    if not errors:
+        return None
+    first = errors[min(errors)]
+    problem = ": ".join(filter(None, (first.field, first.reason)))
+    return Found.SCALING_BLOCK_INVALID.of(services=unscaled, problem=_clipped(problem))
 
 
 def _clipped(problem: object) -> str:

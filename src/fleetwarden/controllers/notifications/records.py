@@ -132,7 +132,7 @@ class StoredRecords:
 
     def state_of(self, service: str) -> tuple[str, Fault | None, ObservedService | None]:
         """Return a subject with its fault and its last observation, which show whether it serves."""
-        return service, self.faults.get(service), self._surroundings.seen(service)
+        return service, self.faults.get(service), self._surroundings.seen(service) if self.service(service) else None
 
     def firing_alert(self, service: str) -> str:
         """Return the name of the newest alert that fires for a service, or ""."""

@@ -32,7 +32,7 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
     configuration = with_handovers(tx, configuration, only)
     overrides = {override.service: override for override in tx.service_overrides.standing(only)}
     changes: dict[str, list[ForeignChange]] = defaultdict(list)
-    for change in tx.foreign.standing(only):
+    for change in _with_overruled(tx, tx.foreign.standing(only)):
         changes[change.service].append(change)
     undone = rolled_back(tx, only)
     histories = tx.releases.these(list(undone)) if undone else {}
@@ -59,6 +59,25 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
     fleet = over(configuration.fleet)
     last_good = fleet if same else over(configuration.last_good_fleet)
     return msgspec.structs.replace(configuration, fleet=fleet, last_good_fleet=last_good)
+
+
+def _with_overruled(tx: Tx, changes: Sequence[ForeignChange]) -> Sequence[ForeignChange]:
+    """Mark the counts that the autoscaler has changed since, so that none returns when autoscaling ends.
+
+    Their records stay, since a further change within their hold shows a second writer.
+    """
+    names = list({each.service for each in changes if each.field is ForeignField.REPLICAS})
+    if not names or not (intents := tx.intents.latest_of(names)):
+        return changes
+    scaled = tx.cooldowns.last_scales(list(intents))
+    return [
+        msgspec.structs.replace(each, overruled=True)
+        if each.field is ForeignField.REPLICAS
+        and each.service in scaled
+        and min(scaled[each.service], intents[each.service].moved_at) > each.at
+        else each
+        for each in changes
+    ]
 
 
 def _bearing_on(names: Sequence[str], fleet: Fleet) -> list[str] | None:

@@ -18,8 +18,8 @@ rules:                                             # the most specific wins, the
   # - {kind: restart_service, target: "*", tier: auto_notify, rate_limit: {max: 20, window_s: 3600}, blast_radius: {max_targets: 20, window_s: 3600}}
   # Start declared services automatically:
   # - {kind: start_service, target: "*", group: default, tier: auto}
-  # Scale automatically, as often as a cooldown of 15 s allows:
-  # - {kind: scale_service, target: shop, tier: auto, rate_limit: {max: 240, window_s: 3600}}
+  # Autoscale any number of services, each within its own bounds:
+  # - {kind: scale_service, source: autoscaler, target: "*", tier: auto, rate_limit: {max: 720, window_s: 1h}, blast_radius: {max_targets: 100000, window_s: 1h}}
   # Scale automatically, but only in a maintenance window:
   # - kind: scale_service
   #   target: "shop*"

@@ -24,19 +24,25 @@ class Shortage(Record):
     outage: bool
     started_at: Micros | None = None  # of the first runs that were seen starting in it
     ready: frozenset[str] = frozenset()  # a replica that becomes ready is progress, and begins another shortage
+    from_zero: bool = False  # it began when the service, which was scaled to zero, got replicas again
 
 
 def continued(
-    known: Shortage | None, availability: Availability, observed: ObservedService | None, now: Micros
+    known: Shortage | None,
+    availability: Availability,
+    observed: ObservedService | None,
+    now: Micros,
+    *,
+    was_at_zero: bool = False,
 ) -> Shortage | None:
-    """The shortage after this observation, or None."""
+    """The shortage after this observation, or None. `was_at_zero` describes the previous observation."""
     outage = availability.is_outage
     if not (outage or availability in (Availability.INCOMPLETE, Availability.DEGRADED)):
         return None
     at, replicas = (now, ()) if observed is None else (observed.observed_at, observed.instances)
     ready = frozenset(each.identity for each in replicas if each.status is InstanceStatus.UP)
     if known is None or known.outage != outage or not ready <= known.ready:
-        known = Shortage(since=at, seen_at=at, outage=outage)
+        known = Shortage(since=at, seen_at=at, outage=outage, from_zero=was_at_zero)
     started_at = known.started_at or max((each.starting_since or 0 for each in replicas), default=0) or None
     return replace(known, seen_at=at, ready=ready, started_at=started_at)
 

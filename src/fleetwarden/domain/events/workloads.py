@@ -44,7 +44,8 @@ _APPLICATION_NAMES: Final = (
     "app_kubernetes_io_name",
     "job",
 )
-WORKLOAD_LABELS: Final = (_PROJECT, _COMPOSE_SERVICE, _STACK, _SWARM_SERVICE, *_NAMESPACES, *_PODS, "cluster", "name")
+PLACE_LABELS: Final = (_PROJECT, _COMPOSE_SERVICE, _STACK, _SWARM_SERVICE, *_NAMESPACES, "cluster")
+WORKLOAD_LABELS: Final = (*PLACE_LABELS[:-1], *_PODS, "cluster", "name")
 
 _DEPLOYMENT_POD = re.compile(r"(.+)-[4-9bcdf]{6,10}-[a-z0-9]{5}")  # a template's hash has only these characters
 _POD_NAME_MAX: Final = 63  # Kubernetes cuts a generated name before its random suffix to stay within this length
@@ -79,6 +80,10 @@ class Workload(Record):
         if self.kind not in _KUBERNETES_KINDS or not _first(labels, (*_KUBERNETES_KINDS, *_OTHER_OBJECTS, *_PODS)):
             return False
         return set(self.keys).isdisjoint(_owner_keys(self.scope, labels))
+
+    def is_named_in(self, labels: Mapping[str, str]) -> bool:
+        """Whether its own name may stand for it among these labels. A Compose service needs its project beside it."""
+        return self.kind is not WorkloadKind.COMPOSE or _PROJECT in labels
 
     def excludes(self, labels: Mapping[str, str]) -> bool:
         """Whether the labels place an alert elsewhere, so that the alert can only be about a namesake."""

@@ -53,6 +53,7 @@ class Advice(Record):
     handler: Handler
     text: str
     steps: tuple[NextStep, ...]
+    only_starts: bool = False
 
 
 def advise(fault: Fault, situation: Situation) -> Advice:
@@ -63,7 +64,7 @@ def advise(fault: Fault, situation: Situation) -> Advice:
     steps = (*steps, *_way_back(situation, steps))
     text = prose(advice.text, _quarantine_warning(situation))
     distinct_steps = tuple(dict.fromkeys(_without_empty_logs(step, situation) for step in steps))
-    return Advice(handler=advice.handler, text=text, steps=distinct_steps)
+    return Advice(handler=advice.handler, text=text, steps=distinct_steps, only_starts=advice.only_starts)
 
 
 def _way_back(situation: Situation, steps: Sequence[NextStep]) -> list[NextStep]:
@@ -459,7 +460,8 @@ def _starting_again(fault: Fault, situation: Situation) -> Advice:
             return _plane(returning, remedies.read_outcome(fault.service, show_id("X", release.action_seq)))
         if situation.awaits_restored_revision:
             return _plane(returning, remedies.follow_rollback(fault.service))
-    return _plane("It is starting again")
+    text = "It is still starting" if situation.first_start else "It is starting again"
+    return Advice(handler=Handler.PLANE, text=text, steps=(), only_starts=True)
 
 
 ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (

@@ -88,6 +88,7 @@ def _with_advice(fault: Fault, situation: Situation) -> Fault:
     return replace(
         fault,
         handler=advice.handler,
+        only_starts=advice.only_starts,
         progress=advice.text,
         steps=advice.steps,
         blocked_by=obstacle_text(fault, situation),

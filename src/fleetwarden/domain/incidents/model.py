@@ -146,6 +146,7 @@ class Fault(Record):
 
     # The advice and the text, from `description.describe`. No decision reads the text.
     handler: Handler = Handler.PERSON
+    only_starts: bool = False  # its replicas are starting, and nothing repairs them
     steps: tuple[NextStep, ...] = ()
     requested: str = ""  # the approval among the steps that a person has requested, and so knows of
     title: str = ""  # one sentence with the service and its state

@@ -58,7 +58,7 @@ class Situation(Record):
     observed: ObservedService | None
     final: bool = False  # the observation will not be repeated, as with a resolved alert
     shortage: Shortage | None = None
-    first_start: bool = False  # the service has never been seen ready
+    first_start: bool = False  # the service has never been seen ready, or not since it was scaled to zero
     recurs: bool = False  # the service had an incident a short while ago
     verified_at: Micros = 0  # when a watch last succeeded with every replica ready
     needs: tuple[str, ...] = ()  # the dependencies, also indirect ones

@@ -138,7 +138,7 @@ def _progress(failing_roots: Sequence[Fault]) -> str:
     if len(failing_roots) == 1:
         return failing_roots[0].progress
     if failing_roots and all(fault.handler is Handler.PLANE for fault in failing_roots):
-        return "The plane is repairing them"
+        return "They are starting" if all(each.only_starts for each in failing_roots) else "The plane is repairing them"
     return ""
 
 

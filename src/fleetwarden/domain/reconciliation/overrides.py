@@ -102,6 +102,7 @@ class ForeignChange(Record):
     ended_at: Micros | None = None
     ended_by: str = ""
     note: str = ""
+    overruled: bool = False  # the autoscaler has set another count since; this is derived, and never stored
 
     @property
     def id(self) -> str:
@@ -154,8 +155,10 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
         if override.state is not None:
             new |= {"desired": override.state, "state_wish": origin}
         sources.append(origin.words if override.replicas is not None else f"state from {origin.words}")
+    changes = [change for change in changes if change.pauses or not change.overruled]
     for change in changes:
-        new |= _set_by(change, follows_load=service.scaling is not None and "count_wish" not in new)
+        follows_load = service.scaling is not None and "count_wish" not in new
+        new |= {} if change.overruled else _set_by(change, follows_load=follows_load)
         sources.append(f"{change.field} {'adopted' if change.status is ForeignState.ADOPTED else 'held'} ({change.id})")
     held = [change for change in changes if change.status is ForeignState.HELD]
     autoscaled = service.scaling is not None and "count_wish" not in new

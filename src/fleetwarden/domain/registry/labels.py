@@ -21,11 +21,12 @@ from fleetwarden.domain.specs.follow import FollowBlock, Track
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
-SETTINGS = ("follow", "health", "scaling", "watch", "rollout", "quorum", "write_tag")
+SCALING = ("scaling",)
+SETTINGS = ("follow", "health", *SCALING, "watch", "rollout", "quorum", "write_tag")
 NOTES = "notes"  # the link to the release notes
 APPROVE = "approve"  # each update requires approval
 _PLAIN = (APPROVE, NOTES)  # labels that are no blocks of fleet.yml
-OF_SERVICE = ("follow", "scaling", "watch", "rollout")  # the others are keys of the substrate block
+OF_SERVICE = ("follow", *SCALING, "watch", "rollout")  # the others are keys of the substrate block
 _SHORT_FORMS = {"follow": "track", "snapshot": "paths"}  # by block: the key that a plain value sets
 _LABEL = re.compile(r"fleetwarden[./](.+)")
 _OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")

@@ -2,11 +2,12 @@
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from difflib import get_close_matches
 
 import msgspec
 
 from fleetwarden.domain.errors import Problem
-from fleetwarden.domain.fleet import Fleet, Mode, Selector, Service
+from fleetwarden.domain.fleet import Fleet, Mode, ScalingError, Selector, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Findings, Node, located
 from fleetwarden.domain.parsing.values import text, word
@@ -17,6 +18,7 @@ from fleetwarden.domain.registry.label_values import ParseYaml
 from fleetwarden.domain.registry.labels import (
     HEAL,
     OF_SERVICE,
+    SCALING,
     UPDATE,
     LabelRequests,
     name_patterns,
@@ -301,7 +303,17 @@ def _labelled(
         follow, warnings = with_plain_labels(service.follow, values.get(LABELS, {}))
         service, notes = msgspec.structs.replace(service, follow=follow), notes + warnings
     service = msgspec.structs.replace(_guarded(service, requests), invalid_labels=invalid, unfollowed=unfollowed)
+    service = _with_scaling_error(selector, service, problems)
     return service, [*notes, *_unmet(service, requests, hooks=hooks, off="follow" in wanted or any(problems.values()))]
+
+
+def _with_scaling_error(selector: Selector, service: Service, problems: Mapping[str, str]) -> Service:
+    """An invalid scaling label, or a misspelt one, ends autoscaling, and so is notified like an invalid block."""
+    for name, reason in problems.items():
+        if reason and service.scaling is None and get_close_matches(name, SCALING, 1, 0.75):
+            error = ScalingError(field=f"label {name}", reason=reason, line=selector.line, file=selector.file)
+            return msgspec.structs.replace(service, scaling_error=error)
+    return service
 
 
 def _track(selector: Selector) -> JsonValue:

@@ -69,6 +69,7 @@ class Sample(Record):
     confidence: float = 1.0  # reported by the source, 0 to 1
     by_version: Mapping[str, float] = {}  # the value of each version's instances, where the source tells them apart
     sole_sender: bool = False  # no other sender of this pushed signal is on record
+    doubt: str = ""  # why it cannot justify a scale-down, if its source knows a reason
 
 
 class SampleFault(StrEnum):

@@ -138,6 +138,11 @@ class ScalingBlock(Record):
     paused: bool = False
     fallback: Fallback | None = None
 
-    def cooldown_s(self, *, up: bool) -> float:
-        """Return the cooldown for scaling in this direction."""
-        return self.cooldown_up_s if up else self.cooldown_down_s
+    def cooldown_s(self, *, up: bool, from_zero: bool = False) -> float:
+        """Return the cooldown for scaling in this direction. The step from zero has none."""
+        return 0.0 if from_zero else self.cooldown_up_s if up else self.cooldown_down_s
+
+    @property
+    def first_down_s(self) -> float:
+        """How long a new workload is ready before its first scale-down."""
+        return max(self.cooldown_down_s, self.behavior.down.window_s if self.behavior else 0)

@@ -78,6 +78,7 @@ class Metadata(Fields):
     uid: str = ""
     resource_version: str = ""
     generation: int = 0
+    creation_timestamp: datetime | None = None
     deletion_timestamp: str | None = None
     labels: dict[str, str] = {}
     annotations: _Annotations = msgspec.field(default_factory=_Annotations)

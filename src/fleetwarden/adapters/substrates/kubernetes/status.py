@@ -86,6 +86,7 @@ def observation(
         ready_in_rollout=fewest_ready(spec, workload, pods),
         side_effects=_side_effects(workload, blocked=blocked),
         uid=workload.metadata.uid,
+        created_at=micros(workload.metadata.creation_timestamp) or None,
         generation=workload.metadata.generation,
         precondition=workload.metadata.resource_version,
         template=workload.spec.template.digest,
