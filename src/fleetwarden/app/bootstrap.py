@@ -387,6 +387,7 @@ class Plane:
             self.gate.texts,
             self._signals,
             usage=self._substrates.usage,
+            endpoints=self._substrates.endpoints,
             refusal=self.refusal,
             acting=self.acting,
         )

@@ -18,7 +18,7 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet, ScalingError
 from fleetwarden.domain.parsing.nodes import Node, located
 from fleetwarden.domain.parsing.values import close
-from fleetwarden.domain.signals.builtin import USAGE, with_shipped
+from fleetwarden.domain.signals.builtin import MEASURED, with_shipped
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file
 from fleetwarden.domain.specs.scaling import ScalingBlock
 
@@ -54,7 +54,7 @@ def declared_signals(folder: Path, default_url: str) -> SignalsDocument:
     declared = SignalsDocument()
     if document.exists:
         declared = read_signals_file(document.tree(), digest=document.fingerprint, default_url=default_url)
-    return msgspec.structs.replace(declared, definitions={**USAGE, **with_shipped(declared, "").definitions})
+    return msgspec.structs.replace(declared, definitions={**MEASURED, **with_shipped(declared, "").definitions})
 
 
 def alternative(text: str, service: str, declared: ScalingBlock | None) -> tuple[str, ScalingBlock]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.actions import OutboxRecord, Revision
+from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.registry.labels import LabelRequests
@@ -139,6 +140,25 @@ class ReplicaUsageSource(Protocol):
 
     def replica_usage(self, services: Sequence[Service], /) -> Mapping[str, Usage]:
         """Measure services for the console, without shortening the interval that `usage` averages over."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicaEndpoint:
+    """How to read the metrics page of one ready replica. Both functions are called from other threads."""
+
+    id: str  # for messages
+    run: str  # tells it from its replacements, whose counters begin anew
+    ports: Callable[[], Sequence[int]]  # those that may serve the page, the likeliest first
+    get: Callable[[int, str], bytes]  # the page at a port and path of this replica only; raises FleetError
+    path: str = "/metrics"
+
+
+@runtime_checkable
+class EndpointSource(Protocol):
+    """Optional part of a `Substrate`: supplies the signal source `replicas`."""
+
+    def endpoints(self, services: Sequence[Service], /) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
+        """Return each service's ready replicas, or the error that hides them. It is called every few seconds."""
 
 
 @runtime_checkable

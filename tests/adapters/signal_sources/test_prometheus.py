@@ -21,6 +21,7 @@ from fleetwarden.adapters.signal_sources.prometheus import MARK, PrometheusSourc
 from fleetwarden.adapters.signal_sources.workers import SLOTS, QueryWorkers
 from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
 from fleetwarden.controllers.autoscaler.inputs import _incomplete, _is_partial
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.fleet import ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.signals.builtin import USAGE
 from fleetwarden.domain.signals.model import (
@@ -34,7 +35,6 @@ from fleetwarden.domain.signals.model import (
     SignalKind,
     SignalScope,
 )
-from fleetwarden.domain.signals.owners import SeriesOwners
 from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.signals.validation import check
 

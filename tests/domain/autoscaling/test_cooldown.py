@@ -5,10 +5,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.domain.actions import Revision
-from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown, first_cooldown
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, cooldown
 from fleetwarden.domain.fleet import ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import Phase
+from fleetwarden.domain.releases.first_cooldown import first_cooldown
 from fleetwarden.domain.releases.history import History, Origin, Release
 from fleetwarden.domain.specs.scaling import ScalingBlock
 

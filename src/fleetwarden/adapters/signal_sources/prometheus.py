@@ -17,12 +17,12 @@ import structlog
 from fleetwarden.adapters.signal_sources.batches import QUERY_S, BatchedSource, no_sample
 from fleetwarden.adapters.signal_sources.http_client import HttpClient
 from fleetwarden.domain.autoscaling.averages import REPLICA_LABELS
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.events.workloads import PLACE_LABELS
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.signals.attestation import Rejection
 from fleetwarden.domain.signals.model import Aggregation, Definition, NoSample, Pair, Reading, Sample, SampleFault
-from fleetwarden.domain.signals.owners import SeriesOwners
 from fleetwarden.domain.signals.sources import SourceSpec
 from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.signal_pages import ResponseValidator

@@ -13,11 +13,11 @@ SLOTS = 4
 
 
 class QueryWorkers:
-    """One source's pool, with `slots` (1 to SLOTS) concurrent calls. `name` labels its threads."""
+    """One source's pool, with `slots` concurrent calls. `name` labels its threads."""
 
     def __init__(self, name: str = "", slots: int = SLOTS) -> None:
         self._name = name
-        self._slots = max(1, min(slots, SLOTS))
+        self._slots = max(1, slots)
         self._jobs: queue.SimpleQueue[tuple[Future[object], Callable[[], object]] | None] = queue.SimpleQueue()
         self._lock = Lock()
         self._started = False

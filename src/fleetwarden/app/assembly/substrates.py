@@ -22,6 +22,7 @@ from fleetwarden.ports.actuation import FleetActuator, Stepper
 from fleetwarden.ports.evidence import EvidenceSource, LogReader
 from fleetwarden.ports.substrates import (
     ChangeWatcher,
+    EndpointSource,
     ImageKeeper,
     ImagePlanner,
     PortProber,
@@ -77,6 +78,7 @@ class Substrates:
         self.observers = tuple(substrate.observer for substrate in self._open.values())
         self.evidence = tuple(substrate.evidence for substrate in self._open.values())
         self.usage = {name: substrate for name, substrate in self._open.items() if isinstance(substrate, UsageSource)}
+        self.endpoints = {name: each for name, each in self._open.items() if isinstance(each, EndpointSource)}
         self.steppers: dict[str, Stepper] = {
             name: stepper for name in self.actuators if (stepper := getattr(self._open[name], "stepper", None))
         }

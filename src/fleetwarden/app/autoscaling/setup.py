@@ -31,7 +31,7 @@ from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.stores import Store
-from fleetwarden.ports.substrates import UsageSource
+from fleetwarden.ports.substrates import EndpointSource, UsageSource
 
 if TYPE_CHECKING:  # these import numpy, which takes 11 MB
     from fleetwarden.controllers.autoscaler.controller import Autoscaler
@@ -71,6 +71,7 @@ class Autoscaling:
         refusal: Refusal = lambda _request, _service: None,
         acting: frozenset[str],
         usage: Mapping[str, UsageSource] = {},
+        endpoints: Mapping[str, EndpointSource] = {},
     ) -> None:
         self.settings = settings
         supervision.signals_every(settings.fleet_autoscaler_interval)
@@ -80,6 +81,7 @@ class Autoscaling:
             injected,
             UsageSignals(configuration, usage),
             lambda: configuration.current().last_good_fleet,
+            endpoints,
         )
         self.desk = IntentWriter(
             store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)

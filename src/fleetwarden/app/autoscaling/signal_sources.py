@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 import structlog
@@ -27,19 +27,24 @@ from fleetwarden.controllers.signals.gauges import QueueGauges
 from fleetwarden.controllers.signals.outages import SourceOutages
 from fleetwarden.controllers.signals.pushed import PushedSignals
 from fleetwarden.controllers.signals.queried import QueriedSamples
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.signals.builtin import SUBSTRATE_CPU, USAGE, shipped_signals, with_shipped
+from fleetwarden.domain.signals.builtin import MEASURED, SUBSTRATE_CPU, USAGE, shipped_signals, with_shipped
 from fleetwarden.domain.signals.model import Definition, NoSample, Pair, Reading, SampleFault
-from fleetwarden.domain.signals.owners import SeriesOwners
 from fleetwarden.domain.signals.parser import LOCAL, PUSHED, SignalsDocument
 from fleetwarden.domain.signals.query import SignalCaps, SignalFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
+from fleetwarden.ports.substrates import EndpointSource
+
+if TYPE_CHECKING:
+    from fleetwarden.adapters.signal_sources.replicas import ReplicaSignals
 
 log = structlog.get_logger(__name__)
 POLL_S_MAX = 1.0
+SCRAPE_S_MAX = 3.0
 OWN = (PUSHED, LOCAL)  # sources without a server
 
 
@@ -56,8 +61,11 @@ class DefinedSignals:
         gauges: QueueGauges | None = None,
         usage: UsageSignals | None = None,
         fleet: Callable[[], Fleet] = Fleet,
+        endpoints: Mapping[str, EndpointSource] = {},
     ) -> None:
         self._fleet = fleet
+        self._endpoints = endpoints
+        self._replicas: ReplicaSignals | None = None
         self._indexed: tuple[Fleet | None, SeriesOwners] = (None, SeriesOwners())
         self._document = document
         self._folder = folder
@@ -77,6 +85,7 @@ class DefinedSignals:
         document = self._document()
         by_source: dict[str, dict[Pair, Definition]] = {}
         readings: dict[Pair, Reading] = {}
+        scraped: dict[Pair, Definition] = {}
         for pair in pairs:
             definition = document.definition(pair.service, pair.signal)
             if definition is None:
@@ -87,7 +96,8 @@ class DefinedSignals:
                     reason=f"signals.yml does not declare {pair.signal} for {pair.service}",
                 )
             else:
-                by_source.setdefault(definition.source, {})[pair] = definition
+                (scraped if definition.scrape else by_source.setdefault(definition.source, {}))[pair] = definition
+        readings |= self._read_replicas(scraped, min(SCRAPE_S_MAX, document.caps.timeout_s))
         servers = [
             (self._source(document, name), definitions) for name, definitions in by_source.items() if name not in OWN
         ]
@@ -103,7 +113,7 @@ class DefinedSignals:
             readings.update(self._gauges.signal_values(list(by_source[LOCAL]), at))
         if LOCAL in by_source and self._usage is not None:
             readings |= self._usage.read([pair for pair in by_source[LOCAL] if pair.signal in USAGE])
-        if failed and len(failed) == len(by_source):
+        if failed and len(failed) == len(by_source) and not scraped:
             raise Retryable("; ".join(failed))
         return readings
 
@@ -116,6 +126,16 @@ class DefinedSignals:
         servers = [(self._source(document, name), definitions) for name, definitions in by_source.items()]
         results = read_all(servers, within_s=min(POLL_S_MAX, document.caps.timeout_s))
         return {pair: reading for found, _ in results for pair, reading in found.items()}
+
+    def _read_replicas(self, pairs: Mapping[Pair, Definition], within_s: float) -> dict[Pair, Reading]:
+        """A plane without such a signal does not even import the source."""
+        if not pairs:
+            return {}
+        from fleetwarden.adapters.signal_sources.replicas import ReplicaSignals
+
+        with self._lock:
+            replicas = self._replicas = self._replicas or ReplicaSignals(self._fleet, self._endpoints, self._now)
+        return replicas.read(pairs, within_s=within_s)
 
     def _owners(self) -> SeriesOwners:
         if (fleet := self._fleet()) is not self._indexed[0]:
@@ -177,6 +197,8 @@ class DefinedSignals:
             known, self._known = list(self._known.values()), {}
         for source in known:
             source.close()
+        if self._replicas is not None:
+            self._replicas.close()
 
     def _source(self, document: SignalsDocument, name: str) -> BatchedSource[Any]:
         """Return the named source's client, rebuilding the clients when the document changes."""
@@ -232,6 +254,7 @@ def build(
     injected: SignalProvider | None,
     usage: UsageSignals | None = None,
     fleet: Callable[[], Fleet] = Fleet,
+    endpoints: Mapping[str, EndpointSource] = {},
 ) -> SignalSources:
     """The provider of this plane.  Raises Misconfigured for an injected one that cannot be read safely."""
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
@@ -248,7 +271,7 @@ def build(
         with_built_ins = current if url and not current.sources else with_shipped(current, worker)
         if usage is None or file.unreadable:  # the file may define cpu or ram differently
             return with_built_ins
-        return msgspec.structs.replace(with_built_ins, definitions={**USAGE, **with_built_ins.definitions})
+        return msgspec.structs.replace(with_built_ins, definitions={**MEASURED, **with_built_ins.definitions})
 
     known = [(file.current(), completed(file.current()))]  # cached: read once per pair
 
@@ -261,7 +284,7 @@ def build(
             known[0] = (current, with_built_ins)
         return with_built_ins
 
-    defined = DefinedSignals(document, settings.config_dir, store, gauges, usage, fleet)
+    defined = DefinedSignals(document, settings.config_dir, store, gauges, usage, fleet, endpoints)
     return SignalSources(defined, document, file, authenticator, defined.close)
 
 

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.parsing.values import close
-from fleetwarden.domain.signals.builtin import USAGE
+from fleetwarden.domain.signals.builtin import MEASURED
 from fleetwarden.domain.signals.parser import SignalsDocument
 
 
 def undefined_signals(fleet: Fleet, signals: SignalsDocument) -> Iterator[str]:
     """Yield one problem for each use. `signals` includes the built-in definitions."""
-    known = {*USAGE, *signals.definitions}
+    known = {*MEASURED, *signals.definitions}
     for service in fleet.services.values():
         for block, name in _used_signals(service):
             where = f"{service.source}: {block} of {service.name}"

@@ -317,7 +317,7 @@ def _repeated(sample: Sample, used: float, definition: Definition | None) -> Rea
     """
     if sample.value == used:
         return sample
-    if definition is not None and definition.age_of:
+    if definition is not None and (definition.age_of or definition.scrape):
         return msgspec.structs.replace(sample, value=used)
     return NoSample(
         service=sample.service,

@@ -12,7 +12,7 @@ from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
-from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown, first_cooldown
+from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts
 from fleetwarden.domain.autoscaling.tracking.rates import next_increase_s, with_rates
@@ -24,6 +24,7 @@ from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import facts, identity
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.first_cooldown import first_cooldown
 from fleetwarden.domain.signals.model import Aggregation, Reading, Sample
 from fleetwarden.ports.stores import Page, Store, Tx
 

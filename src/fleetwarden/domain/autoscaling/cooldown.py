@@ -6,11 +6,8 @@ a future timestamp or an invalid row makes the cooldown unknown, which is never 
 
 from enum import StrEnum
 
-from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.releases.history import History
-from fleetwarden.domain.specs.scaling import ScalingBlock
 
 SKEW_S = 5.0  # the setting's default
 
@@ -66,22 +63,3 @@ def cooldown(
         last_at=last_at,
         until=until,
     )
-
-
-def first_cooldown(
-    block: ScalingBlock, history: History, seen: ObservedService, scaled_at: Micros | None, now: Micros
-) -> CooldownView:
-    """Delay the first scale-down of a workload, which may have loaded for minutes, from the time it became ready."""
-    if scaled_at is not None and scaled_at >= (seen.created_at or 0):
-        return CooldownView(state=CooldownState.OVER)
-    return cooldown(min(_first_ready(history, seen) or now, now), now, block.first_down_s)
-
-
-def _first_ready(history: History, seen: ObservedService) -> Micros | None:
-    """For a workload that was ready when the plane found it, only the start of its oldest replica is known."""
-    started = min((each.started_at for each in seen.instances if each.started_at), default=None)
-    ready = [each for each in history.releases if each.ready_at and each.ready_at >= (seen.created_at or 0)]
-    if not ready:
-        return (seen.since or started) if seen.ready else None
-    first = ready[-1]
-    return first.ready_at if (first.ready_at or 0) > first.at else min(first.at, started or first.at)

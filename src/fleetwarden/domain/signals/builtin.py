@@ -1,4 +1,4 @@
-"""Built-in signals: the plane's work queue, and resource usage.
+"""Built-in signals: the plane's work queue, resource usage, and the load of inference servers.
 
 Queue signals apply only to the one service that the deployment names, whether read from local gauges or Prometheus. A
 definition with the same name in the file takes precedence.
@@ -9,8 +9,9 @@ from typing import Final
 
 import msgspec
 
-from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
+from fleetwarden.domain.signals.model import Aggregation, Definition, Metric, Scrape, SignalKind, SignalScope
 from fleetwarden.domain.signals.parser import LOCAL, SignalsDocument
+from fleetwarden.domain.signals.scrapes import scraped
 
 QUEUE_DEPTH: Final = "queue_depth"
 CONSUMER_LAG: Final = "consumer_lag"
@@ -39,6 +40,32 @@ USAGE: Final = {  # measured by the substrate, unless a definition or a Promethe
         ("ram_utilization", SignalKind.RAM, "percent"),
     )
 }
+
+
+def _choices(*sums: str) -> tuple[tuple[Metric, ...], ...]:
+    """Each sum as written, and with the underscores that newer client libraries put in the place of colons."""
+    spellings = (*sums, *(each.replace(":", "_") for each in sums if not each.startswith("llamacpp")))
+    return tuple(tuple(Metric(name=name) for name in each.split(" + ")) for each in spellings)
+
+
+_REQUESTS: Final = _choices(
+    "vllm:num_requests_running + vllm:num_requests_waiting",
+    "sglang:num_running_reqs + sglang:num_queue_reqs",
+    "llamacpp:requests_processing + llamacpp:requests_deferred",
+)
+_KV_CACHE: Final = _choices("vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage")
+_TOKENS: Final = _choices(
+    "vllm:generation_tokens_total", "sglang:generation_tokens_total", "llamacpp:tokens_predicted_total"
+)
+_INFERENCE: Final = (
+    scraped("requests", Scrape(choices=_REQUESTS), SignalKind.REQUEST, "requests"),
+    scraped(
+        "kv_cache", Scrape(choices=_KV_CACHE, averaged=True), SignalKind.KV_CACHE, "fraction", Aggregation.PER_REPLICA
+    ),
+    # Some servers count the tokens of an answer only at its end, so the range is long.
+    scraped("tokens", Scrape(choices=_TOKENS, rate=True, range_s=60), SignalKind.TOKEN, "tokens/s"),
+)
+MEASURED: Final = USAGE | {each.name: each for each in _INFERENCE}  # these need no definition and no server
 
 
 def shipped_signals(service: str) -> Mapping[str, Definition]:

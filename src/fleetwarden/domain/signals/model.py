@@ -6,6 +6,7 @@ fault with a reason, never zero.
 
 from collections.abc import Mapping
 from enum import StrEnum
+from functools import cached_property
 
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
@@ -128,6 +129,42 @@ class Lookup(Record):
         return f"{self.form} {', '.join(self.names)}" + (f" in {self.within}" if self.within else "")
 
 
+class Metric(Record):
+    """The series of a metric that have all of these labels."""
+
+    name: str
+    labels: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def text(self) -> str:
+        matchers = ",".join(f'{label}="{value}"' for label, value in self.labels)
+        return f"{self.name}{{{matchers}}}" if matchers else self.name
+
+
+class Scrape(Record, dict=True):
+    """What the source `replicas` reads from each replica: the sum of the first of `choices` that its page has.
+
+    A counter gives its rate per second over `range_s`. Without `port` and `path`, the replica's own apply.
+    """
+
+    choices: tuple[tuple[Metric, ...], ...] = ()
+    port: int | None = None
+    path: str = ""
+    range_s: float = 15.0
+    rate: bool = False  # the metrics are counters, whatever the page declares
+    averaged: bool = False  # the series of one page are averaged, as those of several GPUs
+    shared: bool = False  # every replica reports the whole load, such as the length of one queue
+
+    @cached_property
+    def names(self) -> frozenset[str]:
+        return frozenset(metric.name for choice in self.choices for metric in choice)
+
+    @cached_property
+    def text(self) -> str:
+        """The form that is stored with decisions."""
+        return " or ".join(" + ".join(metric.text for metric in choice) for choice in self.choices)
+
+
 class Definition(Record):
     """A signal's definition, set by the deployment and never by a caller.
 
@@ -153,5 +190,6 @@ class Definition(Record):
     aggregated: bool = False
     unaggregated: bool = False
     lookup: Lookup | None = None
+    scrape: Scrape | None = None
     file: str = ""
     line: int = 0

@@ -5,7 +5,9 @@ rejects the whole file, since partial definitions would leave some services with
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import name_problem
 from fleetwarden.domain.parsing.nodes import Findings, Node
@@ -14,6 +16,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.lookups import LOOKUP_KEYS, QUERY_BYTES_MAX, read_lookup
 from fleetwarden.domain.signals.model import AGE_MAX_S, Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.query import GLOBAL_CAPS, SignalCaps, credential_problem, read_caps
+from fleetwarden.domain.signals.scrapes import REPLICAS, SCRAPE_KEYS, read_scrape, scraped
 from fleetwarden.domain.signals.sources import SourceSpec, SourceType, read_source
 
 LOCAL = "local"  # the plane's own gauges; not usable in a file
@@ -38,6 +41,7 @@ _SIGNAL = (
     "series_vary",
     "aggregated",
     *LOOKUP_KEYS,
+    *(key for key in SCRAPE_KEYS if key not in LOOKUP_KEYS),
 )
 _DIRECT_DEFAULTS = {"kind": "queue", "aggregation": "fleet_total", "unit": "items"}
 
@@ -154,6 +158,9 @@ def _definitions(found: Findings, node: Node | None, sources: Mapping[str, Sourc
 def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, SourceSpec]) -> Definition | None:
     path = f"signals.{name}"
     keys = own.keys(node, _SIGNAL)
+    if _is_scraped(keys, sources):
+        return _scraped_definition(own, name, node, keys)
+    _refuse(own, path, keys, set(SCRAPE_KEYS) - {"path"}, f"it needs source: {REPLICAS}")
     source = _source_of(own, path, node, keys.get("source"), sources)
     direct = source is not None and source in sources and sources[source].type is not SourceType.PROMETHEUS
     choices: dict[str, str | None] = dict(_DIRECT_DEFAULTS) if direct else {}
@@ -204,6 +211,33 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
     )
 
 
+def _is_scraped(keys: Mapping[str, Node], sources: Mapping[str, SourceSpec]) -> bool:
+    """A declared source keeps the name `replicas`."""
+    return keys["source"].value == REPLICAS and REPLICAS not in sources if "source" in keys else "metric" in keys
+
+
+def _refuse(own: Findings, path: str, keys: Mapping[str, Node], unfit: Collection[str], why: str) -> None:
+    for key in filter(unfit.__contains__, keys):
+        own.problem(keys[key], f"{path}.{key}: {why}")
+
+
+def _scraped_definition(own: Findings, name: str, node: Node, keys: Mapping[str, Node]) -> Definition | None:
+    path, general = f"signals.{name}", ("source", "kind", "aggregation", "unit", "max_age_s", "services")
+    _refuse(own, path, keys, keys.keys() - {*general, *SCRAPE_KEYS}, f"not for the source {REPLICAS}; remove it")
+    choices: dict[str, str | None] = dict(_DIRECT_DEFAULTS)
+    for field, known in (("kind", list(SignalKind)), ("aggregation", list(Aggregation))):
+        if field in keys:
+            choices[field] = word(own, f"{path}.{field}", keys[field], [choice.value for choice in known])
+    unit = text(own, f"{path}.unit", keys["unit"], longest=64) if "unit" in keys else choices["unit"]
+    age = number(own, f"{path}.max_age_s", keys["max_age_s"], 1, AGE_MAX_S) if "max_age_s" in keys else None
+    services = _services(own, path, keys.get("services"))
+    scrape = read_scrape(own, path, node, keys, mean=choices["aggregation"] == Aggregation.PER_REPLICA)
+    if own.problems or scrape is None:
+        return None
+    made = scraped(name, scrape, SignalKind(str(choices["kind"])), str(unit), Aggregation(str(choices["aggregation"])))
+    return replace(made, max_age_s=age or AGE_MAX_S, services=services, file=node.file, line=node.line)
+
+
 def _switch(own: Findings, path: str, node: Node | None) -> bool:
     if node is not None and not isinstance(node.value, bool):
         own.problem(node, f"{path}: {described(node)}, expected true or false")
@@ -231,7 +265,7 @@ def _source_of(
     """The named source, else the first Prometheus, else the first of all. None if the named one is unknown."""
     source = None if named is None else text(own, f"{about}.source", named)
     if named is not None and source is not None and source != PUSHED and source not in sources:
-        own.problem(named, f"{about}.source: {source!r} is not one of {', '.join([*sources, PUSHED])}")
+        own.problem(named, f"{about}.source: {source!r} is not one of {', '.join([*sources, PUSHED, REPLICAS])}")
         return None
     if not (source or sources):
         own.problem(node, f"{about}: no source: declare one under sources:, or write source: {PUSHED}")

@@ -7,6 +7,7 @@ from fleetwarden.adapters.substrates.docker.actuator import DockerActuator
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, require_sdk
 from fleetwarden.adapters.substrates.docker.data import snapshot_volumes
 from fleetwarden.adapters.substrates.docker.data.stored_copies import StoredCopies
+from fleetwarden.adapters.substrates.docker.endpoints import endpoints
 from fleetwarden.adapters.substrates.docker.observation.logs import read_logs
 from fleetwarden.adapters.substrates.docker.observation.revision_settings import kept_settings
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
@@ -15,6 +16,7 @@ from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.usage import UsageMeter
 from fleetwarden.adapters.substrates.docker.workloads.container import restarted_by_request
 from fleetwarden.domain.actions import Kind, OutboxRecord, Revision
+from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.images import image_in
 from fleetwarden.domain.reconciliation.recovery import Judgement, after_horizon, judge
@@ -23,7 +25,7 @@ from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.snapshots import Listing, Snapshot
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 from fleetwarden.ports.evidence import LogQuery, RawLog
-from fleetwarden.ports.substrates import SubstrateContext, Usage
+from fleetwarden.ports.substrates import ReplicaEndpoint, SubstrateContext, Usage
 from fleetwarden.ports.updates import ImageChange
 
 
@@ -51,6 +53,9 @@ class DockerSubstrate:
 
     def replica_usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
         return self._console_meter.usage(services)
+
+    def endpoints(self, services: Sequence[Service]) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
+        return endpoints(self.observer, services)
 
     def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
         spec = spec_of(service)

@@ -70,6 +70,8 @@ class _Annotations(Fields):
     zeroed: str = msgspec.field(name=ZEROED, default="")
     used_version: str = msgspec.field(name=USED_VERSION, default="")
     argo_tracking_id: str = msgspec.field(name="argocd.argoproj.io/tracking-id", default="")
+    metrics_port: str = msgspec.field(name="prometheus.io/port", default="")
+    metrics_path: str = msgspec.field(name="prometheus.io/path", default="")
 
 
 class Metadata(Fields):
@@ -167,9 +169,16 @@ class _Volume(Fields):
         return not (self.config_map or self.secret or self.projected or self.downward_api or self.empty_dir)
 
 
+class _Port(Fields):
+    container_port: int = 0
+    name: str = ""
+    protocol: str = "TCP"
+
+
 class Container(Fields):
     name: str
     image: str = ""
+    ports: tuple[_Port, ...] = ()
     env: tuple[_Variable, ...] = ()
     resources: _Resources = msgspec.field(default_factory=_Resources)
     restart_policy: str = ""
@@ -243,6 +252,7 @@ class _Affinity(Fields):
 
 class _PodSpec(Fields):
     node_name: str = ""
+    host_network: bool = False
     node_selector: dict[str, str] = {}
     affinity: _Affinity = msgspec.field(default_factory=_Affinity)
     tolerations: tuple[_Toleration, ...] = ()
@@ -450,6 +460,7 @@ class ContainerStatus(Fields):
 
 class _PodStatus(Fields):
     phase: str = ""
+    pod_ip: str = msgspec.field(name="podIP", default="")
     start_time: datetime | None = None
     conditions: tuple[Condition, ...] = ()
     container_statuses: tuple[ContainerStatus, ...] = ()

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
+from fleetwarden.adapters.substrates.kubernetes.endpoints import endpoints
 from fleetwarden.adapters.substrates.kubernetes.history import kept_settings
 from fleetwarden.adapters.substrates.kubernetes.kubeconfig import require_client
 from fleetwarden.adapters.substrates.kubernetes.logs import PodLogs
@@ -11,13 +12,14 @@ from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
 from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.adapters.substrates.kubernetes.usage import measure
 from fleetwarden.domain.actions import OutboxRecord, Revision
+from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.reconciliation import recovery
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.ports.evidence import LogQuery, RawLog
-from fleetwarden.ports.substrates import SubstrateContext, Usage
+from fleetwarden.ports.substrates import ReplicaEndpoint, SubstrateContext, Usage
 
 
 class KubernetesSubstrate:
@@ -55,6 +57,9 @@ class KubernetesSubstrate:
 
     def usage(self, services: Sequence[Service]) -> Mapping[str, Usage]:
         return measure(self._clusters, services)
+
+    def endpoints(self, services: Sequence[Service]) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
+        return endpoints(self._clusters, services)
 
     def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
         spec = spec_of(service)

@@ -69,7 +69,7 @@ class PortProbes:
             check = revisions.health_of(
                 service, inventory, Revision(version=instance.version, definition=instance.definition)
             )
-            locate = partial(_route, instance.pid, instance.port)
+            locate = partial(route_to, instance.pid, instance.port)
             poll = Poll(
                 service=service.name, run=instance.identity, locate=locate, repeats=check.kind is HealthKind.ALIVE
             )
@@ -84,7 +84,7 @@ def _is_better(ports: Mapping[int, int], known: Listening | None) -> bool:
     )
 
 
-def _route(pid: int, port: int) -> Routes | None:
+def route_to(pid: int, port: int) -> Routes | None:
     """Return the route to the port if the process or a descendant listens on it, and None if another program does."""
     listeners = {
         f"socket:[{inode}]": address

@@ -12,6 +12,7 @@ import msgspec
 
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
 from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
+from fleetwarden.adapters.substrates.process.endpoints import ProcessEndpoints
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
@@ -79,6 +80,7 @@ class ProcessSubstrate:
             ports=self._ports if acting else None,
         )
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
+        self.endpoints = ProcessEndpoints(self.supervisor, self.observer.starting).endpoints
         self._console_usage = ProcessUsage(self.supervisor, self.observer.starting)
         secrets = ProcessSecrets(public, SecretDigests(data / "secret-digests"))
         self.evidence = ProcessEvidence(self.supervisor, self.logs, secrets)

@@ -16,8 +16,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError, Json
-from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
-from fleetwarden.adapters.substrates.docker.observation.routes import routes_to
+from fleetwarden.adapters.substrates.docker.observation.routes import routes_to, runs_the_plane
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
@@ -202,7 +201,7 @@ class PortProbes:
     def _routes(self, selector: str, container: Container) -> Routes | None:
         """The addresses on another machine's engine mean nothing here, and may be those of strangers."""
         try:
-            is_neighbour = bool(own := own_container_id()) and bool(self._engine.find(f"/containers/{own}/json"))
+            is_neighbour = runs_the_plane(self._engine)
         except EngineError:
             return None
         if not (is_neighbour or self._engine.address.startswith("unix:")):

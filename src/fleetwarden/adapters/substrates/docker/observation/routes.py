@@ -4,12 +4,14 @@ import json
 import socket
 import sys
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from functools import lru_cache
 from ipaddress import IPv4Network, ip_address
 from pathlib import Path
 
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, Json
+from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.health import probes
 from fleetwarden.adapters.substrates.health.port_polls import Routes
@@ -29,18 +31,12 @@ def routes_to(
     """
     body = json.loads(container.inspection)
     settings = body["NetworkSettings"]
-    exposed = {*(body["Config"].get("ExposedPorts") or ()), *(settings.get("Ports") or ())}
-    declared = {
-        int(port)
-        for port, _, protocol in (each.partition("/") for each in exposed)
-        if protocol == "tcp" and port.isdecimal()
-    }
+    declared = declared_ports(body)
     ports = [port for port in sorted({*declared, *http}) if may_speak_http(port) and port not in silent][:PORTS_MAX]
     if not ports or container.shares_ports:
         return None
     addresses = filter(None, (each.get("IPAddress") for each in (settings["Networks"] or {}).values()))
-    attached = _attached_networks(int(time.monotonic()) // NETWORKS_FRESH_S)
-    if address := next((each for each in addresses if any(ip_address(each) in net for net in attached)), None):
+    if address := attached_among(addresses):
         return {port: (address, port) for port in ports}
     if not (is_neighbour and (gateway := _gateway())):
         return None
@@ -49,6 +45,24 @@ def routes_to(
     return {
         port: (gateway, int(each["HostPort"])) for port, each in bindings if each["HostIp"] in on_every_address
     } or None
+
+
+def declared_ports(inspection: Json) -> set[int]:
+    """Return the TCP ports that a container exposes or publishes."""
+    exposed = {*(inspection["Config"].get("ExposedPorts") or ()), *(inspection["NetworkSettings"].get("Ports") or ())}
+    parts = (each.partition("/") for each in exposed)
+    return {int(port) for port, _, protocol in parts if protocol == "tcp" and port.isdecimal()}
+
+
+def attached_among(addresses: Iterable[str]) -> str:
+    """Return the first address in a network that the plane is attached to, or ""."""
+    attached = _attached_networks(int(time.monotonic()) // NETWORKS_FRESH_S)
+    return next((each for each in addresses if any(ip_address(each) in net for net in attached)), "")
+
+
+def runs_the_plane(engine: Engine) -> bool:
+    """Whether the plane is a container on this engine. Raises EngineError."""
+    return bool(own := own_container_id()) and bool(engine.find(f"/containers/{own}/json"))
 
 
 @lru_cache(maxsize=1)

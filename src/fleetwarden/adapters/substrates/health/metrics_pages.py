@@ -1,0 +1,54 @@
+"""Request the metrics page of a replica: without redirects or proxies, and within limits of time and size.
+
+It uses `http.client`, which takes a fraction of the CPU of the plane's other HTTP client for each request.
+"""
+
+import time
+from collections.abc import Iterable
+from contextlib import closing
+from functools import partial
+from http.client import HTTPConnection, HTTPException
+from typing import Final
+
+from fleetwarden.domain.errors import Retryable
+
+TIMEOUT_S: Final = 2.0
+BYTES_MAX: Final = 4 * 2**20
+USUAL_PORTS: Final = (8080, 8000, 30000)  # of llama.cpp, vLLM and SGLang, for a replica that declares none
+HEADERS: Final = {"Accept": "text/plain;version=0.0.4", "Accept-Encoding": "identity", "User-Agent": "fleetwarden"}
+_CONTENT_TYPES: Final = ("text/plain", "application/openmetrics-text")
+
+
+def get_page(address: str, port: int, path: str) -> bytes:
+    """Raises Retryable with what went wrong."""
+    try:
+        with closing(HTTPConnection(address, port, timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", path, headers=HEADERS)
+            with connection.getresponse() as response:
+                if response.status != 200:
+                    redirect = ", and redirects are not followed" * (300 <= response.status < 400)
+                    raise Retryable(f"HTTP {response.status}{redirect}")
+                page = read_page(response.getheader("Content-Type", ""), iter(partial(response.read1, 65_536), b""))
+                if response.length:  # the end of the page is missing, and with it perhaps some series
+                    raise Retryable("the page was cut off")
+                return page
+    except TimeoutError as error:
+        raise Retryable(f"no answer within {TIMEOUT_S:g} s") from error
+    except OSError as error:
+        raise Retryable((error.strerror or str(error)).lower()) from error
+    except HTTPException as error:
+        raise Retryable("the answer is not valid HTTP") from error
+
+
+def read_page(content_type: str, chunks: Iterable[bytes]) -> bytes:
+    """Read the body of a response. Raises Retryable if it is no metrics page, too large or too slow."""
+    if (kind := content_type.partition(";")[0].strip().lower()) not in _CONTENT_TYPES:
+        raise Retryable(f"the content type is {kind[:60] or 'missing'}; expected text/plain")
+    deadline, page = time.monotonic() + TIMEOUT_S, bytearray()
+    for chunk in chunks:
+        page += chunk
+        if len(page) > BYTES_MAX:
+            raise Retryable(f"the page is larger than {BYTES_MAX // 2**20} MiB")
+        if time.monotonic() > deadline:
+            raise Retryable(f"the page took longer than {TIMEOUT_S:g} s")
+    return bytes(page)
