@@ -93,6 +93,7 @@ def fleet() -> Schema:
         replicas=COUNT,
         depends_on=listed(TEXT),
         match=listed(OBJECT),
+        autoscale={"type": ["string", "boolean", "null"]},
         scaling=block("max", **{name: SECONDS if name.endswith("_s") else {} for name in FIELDS}),
         process=block(
             command=COMMAND,

@@ -114,6 +114,7 @@ class ReplicaUsage:
     ram_bytes: float | None = None
     cpu_request_percent: float | None = None  # the replica's resource requests, where the substrate has them
     ram_request_bytes: float | None = None
+    cpu_limit_percent: float | None = None
     id: str = field(default="", compare=False)  # as observed; the console shows usage only for replicas that it names
 
 

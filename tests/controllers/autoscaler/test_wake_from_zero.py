@@ -2,7 +2,7 @@
 
 import msgspec
 
-from fleetwarden.controllers.autoscaler.wake_from_zero import BACKOFF_S, ZeroPoller
+from fleetwarden.controllers.autoscaler.demand_poller import BACKOFF_S, DemandPoller
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
 from tests.store.conftest import sqlite
@@ -15,7 +15,7 @@ def test_demand_above_the_activation_threshold_wakes_it_at_a_limited_pace(sqlite
     bench.substrate.boot("web", 2)
     idle, paused = scaled("idle", min=0, activation=3), scaled("paused", min=0, paused=True)
     world = Scaling(bench, scaled(), *(msgspec.structs.replace(service, replicas=0) for service in (idle, paused)))
-    poller = ZeroPoller(
+    poller = DemandPoller(
         bench.wakes,
         lambda: world.autoscaler.sleeping,
         lambda pairs: world.signals.signal_values(pairs, bench.clock.now()),

@@ -27,6 +27,7 @@ from fleetwarden.controllers.signals.gauges import QueueGauges
 from fleetwarden.controllers.signals.outages import SourceOutages
 from fleetwarden.controllers.signals.pushed import PushedSignals
 from fleetwarden.controllers.signals.queried import QueriedSamples
+from fleetwarden.domain.autoscaling.own_signals import with_line_signals
 from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Retryable, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
@@ -266,22 +267,23 @@ def build(
     worker = settings.fleet_worker_service or ""
     gauges = QueueGauges(store, worker, shipped_signals(worker)) if worker else None
 
-    def completed(current: SignalsDocument) -> SignalsDocument:
+    def completed(current: SignalsDocument, services: Fleet) -> SignalsDocument:
         # A rejected file leaves no source; the local gauges do not step in for a Prometheus that the settings name.
         with_built_ins = current if url and not current.sources else with_shipped(current, worker)
         if usage is None or file.unreadable:  # the file may define cpu or ram differently
             return with_built_ins
-        return msgspec.structs.replace(with_built_ins, definitions={**MEASURED, **with_built_ins.definitions})
+        measured = msgspec.structs.replace(with_built_ins, definitions={**MEASURED, **with_built_ins.definitions})
+        return with_line_signals(measured, services.services.values())
 
-    known = [(file.current(), completed(file.current()))]  # cached: read once per pair
+    known = [(file.current(), fleet(), completed(file.current(), fleet()))]  # cached: read once per pair
 
     def document() -> SignalsDocument:
-        current = file.current()
-        of, with_built_ins = known[0]
-        if of is not current:
-            before, with_built_ins = with_built_ins, completed(current)
+        current, services = file.current(), fleet()
+        of, of_fleet, with_built_ins = known[0]
+        if of is not current or of_fleet is not services:
+            before, with_built_ins = with_built_ins, completed(current, services)
             _warn_if_cpu_moved(before, with_built_ins)
-            known[0] = (current, with_built_ins)
+            known[0] = (current, services, with_built_ins)
         return with_built_ins
 
     defined = DefinedSignals(document, settings.config_dir, store, gauges, usage, fleet, endpoints)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from fleetwarden.domain.autoscaling.own_signals import with_line_signals
 from fleetwarden.domain.autoscaling.parser import NATIVE
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.parsing.values import close
@@ -11,6 +12,7 @@ from fleetwarden.domain.signals.parser import SignalsDocument
 
 def undefined_signals(fleet: Fleet, signals: SignalsDocument) -> Iterator[str]:
     """Yield one problem for each use. `signals` includes the built-in definitions."""
+    signals = with_line_signals(signals, fleet.services.values())
     known = {*MEASURED, *signals.definitions}
     for service in fleet.services.values():
         for block, name in _used_signals(service):

@@ -75,6 +75,7 @@ class Explainer:
             "evidence": _evidence(seen, last),
             "decision": self._decision_with_rule(last),
             "signals": _signals(item),
+            "autoscale": _line(service),
             "scaling": item["scaling"],
             "intent": item["intent"],
             "last_action": item["last_action"],
@@ -238,6 +239,12 @@ def _a_grant(item: core.Service, kind: str) -> str:
 
 def _signals(item: core.Service) -> list[JsonValue]:
     return [] if (scaling := item["scaling"]) is None else list(scaling["signals"])
+
+
+def _line(service: Service) -> dict[str, JsonValue] | None:
+    """Return its `autoscale` line with the block that the line stands for."""
+    block = service.scaling
+    return {"line": block.written_as, "scaling": dict(block.raw)} if block is not None and block.written_as else None
 
 
 def _scaling_limits(service: Service) -> list[JsonValue]:

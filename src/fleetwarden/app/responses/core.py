@@ -391,6 +391,7 @@ class Explanation(TypedDict):
     open_action: Action | None
     approval: Approval | None
     now: NotRequired[Json]
+    autoscale: NotRequired[Json | None]
     scaling: Evaluation | None
     intent: Intent | None
 

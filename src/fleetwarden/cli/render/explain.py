@@ -3,6 +3,7 @@
 Every id shown is accepted by a command.  A signal without a value shows the reason, never 0.
 """
 
+import json
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -24,6 +25,9 @@ _WITHOUT_A_COUNT = frozenset({"skip_metrics", "skip_unobserved", "skip_unknown",
 def show_scaling(screen: Screen, body: core.Explanation, now: Any) -> None:
     """Print the autoscaling section, if the service is autoscaled."""
     scaling, intent = body.get("scaling"), body.get("intent")
+    if line := body.get("autoscale"):
+        block = json.dumps(line["scaling"]).replace('"', "")  # as YAML, since it has no text that needs quotes
+        screen.line(f'Line: autoscale: "{line["line"]}" stands for scaling: {block}', indent=6)
     if scaling:
         for signal in scaling["signals"]:
             screen.line(f"Load: {_signal(signal)}", indent=6)
@@ -34,10 +38,10 @@ def show_scaling(screen: Screen, body: core.Explanation, now: Any) -> None:
         change = f"{intent['observed']} → {intent['desired']} replicas"
         note = localised(str(intent.get("note") or ""), now)
         state = "an operator's override" if intent["operation"] == "override" else status_word(intent["state"])
-        line = (
+        text = (
             f"Intent {intent['id']} (revision {intent['revision']}): {change}, {state} {ago(intent['moved_at'], now)}"
         )
-        screen.line(line + (f": {note}" if note else ""), indent=2)
+        screen.line(text + (f": {note}" if note else ""), indent=2)
 
 
 def _outcome(scaling: Evaluation) -> str:

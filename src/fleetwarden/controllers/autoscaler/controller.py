@@ -10,9 +10,10 @@ from collections.abc import Callable, Collection, Mapping
 from threading import Lock
 
 import msgspec
-import numpy as np
 import structlog
 
+from fleetwarden.controllers.autoscaler import thresholds
+from fleetwarden.controllers.autoscaler.demand_poller import Threshold
 from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
 from fleetwarden.controllers.autoscaler.intent_batch import WriteResult, WriteStatus
@@ -32,9 +33,10 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.intent_approvals import PendingScaleApprovals
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.lagging_means import LaggingMeans
+from fleetwarden.domain.autoscaling.own_signals import could_not_wake
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts, Words, compile_blocks
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
-from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, Ints, TrackingState
+from fleetwarden.domain.autoscaling.tracking.state import BLIND_US, TrackingState
 from fleetwarden.domain.autoscaling.tracking.vectorized import evaluate, new_memory
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Fleet, Service
@@ -52,17 +54,8 @@ CHUNK = 64  # proposals per transaction
 LIST_MAX = 1_000  # batch limit with a raised budget; commit 1 waits behind a batch, and its start window is short
 CHUNKS_MAX = 16  # batches per tick, to bound the time spent when all services are blocked
 SIGNALS = "signals"
-_WAKEABLE = (
-    Reason.INACTIVE,
-    Reason.SCALE_UP,
-    Reason.SCALE_DOWN,
-    Reason.STABILIZING,
-    Reason.WINDOW,
-    Reason.SKIP_COOLDOWN,
-    Reason.SKIP_METRICS,
-    Reason.NOT_ASKED,
-    Reason.NO_NEWS,
-)
+RETRY_S = 1.0
+_TRY_AGAIN = (WriteStatus.DEFERRED, WriteStatus.BUSY, WriteStatus.STALE)
 
 
 class Autoscaler:
@@ -110,6 +103,7 @@ class Autoscaler:
         self._fleet: Fleet | None = None
         self._handovers: Mapping[str, str] = {}
         self._minimums: tuple[str, ...] = ()
+        self._awake: set[str] = set()  # the services that keep one replica, since nothing could wake them
         self._table: BlockTable = compile_blocks([])
         self._pairs: tuple[Pair, ...] = ()
         self._memory: TrackingState = new_memory(self._table)
@@ -120,7 +114,8 @@ class Autoscaler:
         self._status = ""
         self._why = ""  # why the last tick evaluated nothing
         self._evaluated: tuple[int, Micros] = (0, 0)  # number and time of the last tick that evaluated
-        self.sleeping: Mapping[Pair, float] = {}  # at zero since the last tick, with their activation thresholds
+        self.sleeping: Mapping[Pair, Threshold] = {}  # to be polled until the next tick, like `surges`
+        self.surges: Mapping[Pair, Threshold] = {}
         self.ticks = 0
         self.paused = False
         self.last: AutoscaleEvaluation | None = None
@@ -145,7 +140,7 @@ class Autoscaler:
     def run(self, fence: LeaseFence) -> AutoscaleEvaluation:
         """One tick under the autoscaler's lease.  Raises Fenced, StoreUnavailable."""
         self.ticks += 1
-        self.sleeping = {}
+        self.sleeping, self.surges = {}, {}
         envelopes = self._health.envelopes()
         if self.paused or (blocked := envelopes.autoscaling_blocked()):
             reason = "this plane is stopping" if self.paused else blocked
@@ -195,18 +190,19 @@ class Autoscaler:
         self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
-        self.sleeping = self._sleeping(inputs.columns.current, verdicts)
+        self.sleeping = thresholds.at_zero(self._table, self._pairs, inputs.columns, verdicts)
+        self.surges = thresholds.of_surges(self._table, self._pairs, inputs.columns, verdicts)
+        self._retry_soon(snapshot)
         self._shortfalls.note(snapshot, inputs.columns, services, fence)
         self._lost_signals.note(snapshot, inputs, services, fence)
         return self._keep(self._report(snapshot, movers, fence), fence)
 
-    def _sleeping(self, current: Ints, verdicts: Verdicts) -> dict[Pair, float]:
-        """The signals of services that have or will have no replica, and that demand would start."""
-        table = self._table
-        rows = ((current == 0) | (verdicts.desired == 0)) & np.isin(verdicts.reason, _WAKEABLE)
-        numbers = np.flatnonzero(rows[table.pair_row])
-        thresholds = table.activation[table.pair_row[numbers]].tolist()
-        return {self._pairs[number]: threshold for number, threshold in zip(numbers.tolist(), thresholds, strict=True)}
+    def _retry_soon(self, snapshot: TickSnapshot) -> None:
+        """Growth that this tick's budget or another action has held back does not wait for the interval either."""
+        table, held = self._table, (name for name, put in snapshot.puts.items() if put.answer in _TRY_AGAIN)
+        rows = [table.index[name] for name in (*snapshot.wanting, *held)]
+        if ((table.poll_s[rows] > 0) & (snapshot.verdicts.reason[rows] == Reason.SCALE_UP)).any():
+            self._movers.retry_after(RETRY_S, snapshot.at)
 
     def _taken_over(self, fence: LeaseFence) -> None:
         """Discard tracking state if the shards changed, or if another plane has held the lease and consumed samples.
@@ -239,12 +235,15 @@ class Autoscaler:
 
     def _compile(self, fleet: Fleet, effective: Fleet, covered: Callable[[str], bool]) -> None:
         """Compile the table for this configuration, carrying state over by service name."""
-        same_blocks = (effective.handovers, effective.minimums) == (self._handovers, self._minimums)
+        awake = {
+            name for name, each in effective.services.items() if each.scaling and could_not_wake(each, self._declared)
+        }
+        same_blocks = (effective.handovers, effective.minimums, awake) == (self._handovers, self._minimums, self._awake)
         if (fleet is self._fleet and same_blocks) or fleet.error:
             return
-        self._handovers, self._minimums = effective.handovers, effective.minimums
+        self._handovers, self._minimums, self._awake = effective.handovers, effective.minimums, awake
         chosen = [
-            (name, service.scaling)
+            (name, msgspec.structs.replace(service.scaling, min=1) if name in awake else service.scaling)
             for name, service in sorted(effective.services.items())
             if service.scaling is not None and covered(name)
         ]

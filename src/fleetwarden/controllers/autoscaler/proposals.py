@@ -124,7 +124,7 @@ class ProposalBuilder:
             reason, floor = Reason(int(verdicts.reason[row])), int(floors[row])
             desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()), floor)
             if block.behavior is not None and current <= desired < verdicts.desired[row]:
-                self._retry_after(next_increase_s(block.behavior, [*changes[name], (0, desired - current)]), look.at)
+                self.retry_after(next_increase_s(block.behavior, [*changes[name], (0, desired - current)]), look.at)
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
@@ -150,7 +150,7 @@ class ProposalBuilder:
             )
         return found
 
-    def _retry_after(self, wait_s: float | None, now: Micros) -> None:
+    def retry_after(self, wait_s: float | None, now: Micros) -> None:
         if wait_s is not None:
             at = now + round(wait_s * SECOND)
             self.retry_at = min(at, self.retry_at or at)
@@ -309,7 +309,7 @@ def _floor(service: Service, floor: int, fallback: int) -> str:
     assert service.scaling is not None
     if floor == fallback:
         return "its fallback for a lost signal"
-    if floor > service.scaling.min:
+    if floor > service.scaling.min and service.scaling.schedules:
         return "a scheduled minimum"
     # A person's override sets a state or a count, and one with a count ends autoscaling.
     by_playbook = service.override and service.state_wish is None

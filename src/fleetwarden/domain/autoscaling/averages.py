@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Final
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService
+from fleetwarden.domain.signals.builtin import REPLICA_CPU
 from fleetwarden.domain.signals.model import Definition, Sample, SignalKind
 
 REPLICA_LABELS: Final = frozenset({"pod", "instance"})  # Prometheus tells the replicas of a service apart by these
@@ -59,7 +60,7 @@ def corrected(mean: float, target: float, reported: int, seen: ObservedService, 
 
 def with_silent(sample: Sample, target: float, ready: int) -> float:
     """A low average over all ready replicas, taking those without a sample as fully loaded."""
-    loaded = max(100.0, target) if sample.signal.endswith("_utilization") else target
+    loaded = max(100.0, target) if sample.signal.endswith(("_utilization", REPLICA_CPU)) else target
     return min(target, (sample.value * sample.series + loaded * (ready - sample.series)) / ready)
 
 

@@ -147,6 +147,7 @@ def _build(node: Node, found: Mapping[str, Node]) -> ScalingBlock:
         activation=number("activation", 0.0),
         cost=read_cost(found["cost"]) if "cost" in found else None,
         warmup_s=number("warmup_s", 0.0),
+        poll_s=number("poll_s", 0.0),
         paused=bool(found["paused"].value) if "paused" in found else False,
         fallback=read_fallback(found["fallback"], high=high) if "fallback" in found else None,
     )
@@ -226,6 +227,7 @@ _CHECKS: Final[Mapping[str, Callable[[Node], str | None]]] = {
     "activation": _number(0, 1e12),
     "cost": _mapping,
     "warmup_s": _number(0, WINDOW_S_MAX),
+    "poll_s": _number(1, WINDOW_S_MAX),
     "paused": _switch,
     "fallback": _mapping,
 }

@@ -63,7 +63,7 @@ def _value(key: str, node: Node) -> JsonValue:
     text = node.value if isinstance(node.value, str) else node.text
     if key in _SWITCHES and (switch := as_boolean(text)) is not None:
         return switch
-    if key == "snapshot" and as_boolean(text) is False:
+    if key in ("snapshot", "autoscale") and as_boolean(text) is False:
         return False
     if key in _KEYWORDS:
         return text.lower()

@@ -21,7 +21,7 @@ from fleetwarden.domain.specs.follow import FollowBlock, Track
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
 
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
-SCALING = ("scaling",)
+SCALING = ("autoscale", "scaling")
 SETTINGS = ("follow", "health", *SCALING, "watch", "rollout", "quorum", "write_tag")
 NOTES = "notes"  # the link to the release notes
 APPROVE = "approve"  # each update requires approval

@@ -310,8 +310,9 @@ def _labelled(
 def _with_scaling_error(selector: Selector, service: Service, problems: Mapping[str, str]) -> Service:
     """An invalid scaling label, or a misspelt one, ends autoscaling, and so is notified like an invalid block."""
     for name, reason in problems.items():
-        if reason and service.scaling is None and get_close_matches(name, SCALING, 1, 0.75):
-            error = ScalingError(field=f"label {name}", reason=reason, line=selector.line, file=selector.file)
+        if reason and (name in SCALING or (service.scaling is None and get_close_matches(name, SCALING, 1, 0.75))):
+            why = reason.removeprefix(f"{name}: ")
+            error = ScalingError(field=f"label {name}", reason=why, line=selector.line, file=selector.file)
             return msgspec.structs.replace(service, scaling_error=error)
     return service
 

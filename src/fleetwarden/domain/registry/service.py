@@ -7,6 +7,7 @@ defaults or the other layer.
 
 from collections.abc import Collection, Iterable, Mapping
 
+from fleetwarden.domain.autoscaling import line
 from fleetwarden.domain.autoscaling.parser import NATIVE, controller_mode, read_block
 from fleetwarden.domain.contract.parser import read_unit
 from fleetwarden.domain.errors import Problem
@@ -32,9 +33,10 @@ from fleetwarden.domain.specs.rollout import RolloutBlock, check_steps, read_rol
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import read_watch
 
-OVERRIDABLE = ("replicas", "desired", "version", "scaling")
+OVERRIDABLE = ("replicas", "desired", "version", "scaling", "autoscale")
 DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout", "follow")
 REGISTRY_ONLY = frozenset(DECLARED) - {"name", *OVERRIDABLE}
+_SCALING = frozenset({"scaling", line.KEY})
 VERSION_CHARACTERS_MAX = 512  # an image reference with its digest
 _MEANT = {
     **dict.fromkeys(("on", "yes", "true", "up", "start", "started", "run", "enabled"), "running"),
@@ -129,7 +131,7 @@ def build_service(
     `held` is its scaling block in the last valid fleet, which pins the count if the new block is invalid.
     """
     findings = entry.findings
-    keys = {**entry.keys, **(layer.keys if layer is not None else {}), "name": entry.node}
+    keys = {**_merged(entry, layer), "name": entry.node}
     group, mode = _group_and_mode(findings, keys, groups)
     owner = _owner(findings, keys["owner"]) if "owner" in keys else ""
     depends_on = read_depends_on(findings, keys["depends_on"]) if "depends_on" in keys else ()
@@ -158,7 +160,7 @@ def build_service(
         rollout = read_rollout(findings, keys["rollout"], stepped=own.stepped, adopts=own.adopts)
     if findings.problems or replicas is None or rollout is None:
         return None, ()
-    scaling, scaling_error, warnings = _scaling(keys.get("scaling"), held, capabilities)
+    scaling, scaling_error, warnings = _scaling(keys, held, capabilities)
     if scaling is not None and "replicas" not in keys:
         replicas = min(max(replicas, scaling.min), scaling.max)
     if rollout.steps:
@@ -181,11 +183,19 @@ def build_service(
         follow=follow,
         scaling=scaling,
         scaling_error=scaling_error,
-        removed_scaling=None if "scaling" in keys else held,
+        removed_scaling=None if keys.keys() & _SCALING else held,
         source=entry.node.where if layer is None else f"{entry.node.where}, {layer.node.where}",
     )
     service = service.with_controller_mode(delegated_to) if delegated_to else service
     return service if spec is None else service.with_spec(spec), (*warnings, *findings.warnings)
+
+
+def _merged(entry: Entry, layer: Entry | None) -> dict[str, Node]:
+    """An override's block or line replaces both of the entry's."""
+    if layer is None:
+        return dict(entry.keys)
+    replaced = _SCALING if layer.keys.keys() & _SCALING else frozenset()
+    return {**{key: node for key, node in entry.keys.items() if key not in replaced}, **layer.keys}
 
 
 def invalid_entry(entry: Entry, layer: Entry | None, groups: Mapping[str, Group]) -> InvalidEntry | None:
@@ -299,15 +309,27 @@ def _delegates(block: Node | None) -> bool:
     return mode is not None and mode.value != "native"
 
 
+def _block(keys: Mapping[str, Node], capabilities: Capabilities) -> ScalingBlock | ScalingError | None:
+    node, short = (
+        None if (each := keys.get(key)) is None or each.value is None else each for key in ("scaling", line.KEY)
+    )
+    if short is None or short.value is False:
+        most = capabilities.replicas_max
+        return None if node is None else read_block(node, external_scaling=capabilities.external_scaling, most=most)
+    if node is not None:
+        reason = "cannot be combined with scaling, which it stands for: keep one"
+        return ScalingError(field=line.KEY, reason=reason, line=short.line, file=short.file)
+    return line.read_line(short, most=capabilities.replicas_max)
+
+
 def _scaling(
-    node: Node | None, held: ScalingBlock | None, capabilities: Capabilities
+    keys: Mapping[str, Node], held: ScalingBlock | None, capabilities: Capabilities
 ) -> tuple[ScalingBlock | None, ScalingError | None, tuple[Problem, ...]]:
-    if node is None or node.value is None:
+    if (block := _block(keys, capabilities)) is None:
         return None, None, ()
-    block = read_block(node, external_scaling=capabilities.external_scaling, most=capabilities.replicas_max)
     if isinstance(block, ScalingBlock):
         return block, None, ()
-    field = f"scaling.{block.field}" if block.field else "scaling"
+    field = block.field if line.KEY in keys and block.field == line.KEY else f"scaling.{block.field}".removesuffix(".")
     then = (
         "its replica count stays as declared, or as an autoscaler last set it"
         if held is None

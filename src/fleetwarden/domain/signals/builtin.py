@@ -16,6 +16,7 @@ from fleetwarden.domain.signals.scrapes import scraped
 QUEUE_DEPTH: Final = "queue_depth"
 CONSUMER_LAG: Final = "consumer_lag"
 SUBSTRATE_CPU: Final = "substrate_cpu"  # unlike `cpu`, no source takes it over
+REPLICA_CPU: Final = "replica_cpu"  # of its request, else of its limit, else of one core; the `cpu` of a line
 _CPU_SECONDS: Final = 'process_cpu_seconds_total{service!=""}'
 _CPU: Final = Definition(
     name="cpu",
@@ -35,6 +36,7 @@ USAGE: Final = {  # measured by the substrate, unless a definition or a Promethe
     for name, kind, unit in (
         ("cpu", SignalKind.CPU, "percent"),
         (SUBSTRATE_CPU, SignalKind.CPU, "percent"),
+        (REPLICA_CPU, SignalKind.CPU, "percent"),
         ("ram", SignalKind.RAM, "bytes"),
         ("cpu_utilization", SignalKind.CPU, "percent"),
         ("ram_utilization", SignalKind.RAM, "percent"),

@@ -137,6 +137,8 @@ class ScalingBlock(Record):
     warmup_s: float = 0.0
     paused: bool = False
     fallback: Fallback | None = None
+    poll_s: float = 0.0  # how often its signals are read between ticks, to grow sooner; 0: never
+    written_as: str = ""  # the `autoscale` line that it was expanded from
 
     def cooldown_s(self, *, up: bool, from_zero: bool = False) -> float:
         """Return the cooldown for scaling in this direction. The step from zero has none."""

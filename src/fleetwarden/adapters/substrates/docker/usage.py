@@ -1,12 +1,13 @@
 """CPU and memory use from the engine's stats.  CPU is the rate between two calls."""
 
+import json
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import spec_of
-from fleetwarden.adapters.substrates.docker.workloads.container import micros
+from fleetwarden.adapters.substrates.docker.workloads.container import Container, micros
 from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import ReplicaUsage, Usage
@@ -30,7 +31,7 @@ class UsageMeter:
         return found
 
     def _running(self, batch: Sequence[Service]) -> dict[str, dict[str, tuple[str, Json]]]:
-        """By service and container id, the replica's name and reserved resources.
+        """By service and container id, the replica's name and resources, in the form that Swarm has.
 
         A starting replica's use says nothing about load.
         """
@@ -42,7 +43,7 @@ class UsageMeter:
                 name: {
                     container_of(task): (
                         next((slot for slot, tasks in swarm[spec.swarm].slots.items() if task in tasks), ""),
-                        task["Spec"].get("Resources", {}).get("Reservations", {}),
+                        task["Spec"].get("Resources", {}),
                     )
                     for task in (swarm[spec.swarm].running if spec.swarm in swarm else ())
                 }
@@ -51,7 +52,7 @@ class UsageMeter:
         found = endpoint.replicas([spec.selector for spec in specs.values()])
         return {
             name: {
-                replica.container.id: (replica.name, {})
+                replica.container.id: (replica.name, _resources(replica.container))
                 for replica in found[spec.selector]
                 if replica.container.state == "running" and replica.container.health != "starting"
             }
@@ -80,9 +81,16 @@ class UsageMeter:
         return found
 
 
-def _replica(sample: Json, previous: Json | None, name: str, reserved: Json) -> ReplicaUsage:
+def _resources(container: Container) -> Json:
+    """A container can only have a limit of CPU, as `cpus` or as a quota."""
+    host = json.loads(container.inspection)["HostConfig"]
+    quota = 1e9 * max(0, host.get("CpuQuota") or 0) / (host.get("CpuPeriod") or 100_000)
+    return {"Limits": {"NanoCPUs": host.get("NanoCpus") or quota}}
+
+
+def _replica(sample: Json, previous: Json | None, name: str, resources: Json) -> ReplicaUsage:
     """Memory excludes the inactive page cache, as in `docker stats`."""
-    cpu = None
+    cpu, reserved, limits = None, resources.get("Reservations") or {}, resources.get("Limits") or {}
     if previous is not None and micros(previous["read"]):
         used_ns = sample["cpu_stats"]["cpu_usage"]["total_usage"] - previous["cpu_stats"]["cpu_usage"]["total_usage"]
         elapsed_ns = 1000 * (micros(sample["read"]) - micros(previous["read"]))
@@ -95,5 +103,6 @@ def _replica(sample: Json, previous: Json | None, name: str, reserved: Json) -> 
         cpu_percent=cpu,
         ram_bytes=max(0, memory["usage"] - cache) if "usage" in memory else None,
         cpu_request_percent=reserved.get("NanoCPUs", 0) / 1e7 or None,
+        cpu_limit_percent=limits.get("NanoCPUs", 0) / 1e7 or None,
         ram_request_bytes=reserved.get("MemoryBytes") or None,
     )

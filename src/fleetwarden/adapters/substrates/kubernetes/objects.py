@@ -135,6 +135,7 @@ class Condition(Fields):
 
 class _Resources(Fields):
     requests: dict[str, str] = {}
+    limits: dict[str, str] = {}
 
 
 class _Variable(Fields):

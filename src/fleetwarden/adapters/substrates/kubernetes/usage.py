@@ -64,6 +64,8 @@ def _replica(pod: Pod, metrics: PodMetrics | None) -> ReplicaUsage:
         cpu_percent=None if metrics is None or _covers_startup(pod, metrics) else _total(used, "cpu", 100),
         ram_bytes=_total(used, "memory", 1),
         cpu_request_percent=_total(whole_pod, "cpu", 100) or _total(requested, "cpu", 100),
+        cpu_limit_percent=_total([pod.spec.resources.limits], "cpu", 100)
+        or _total([container.resources.limits for container in containers], "cpu", 100),
         ram_request_bytes=_total(whole_pod, "memory", 1) or _total(requested, "memory", 1),
     )
 

@@ -60,6 +60,7 @@ class BlockTable:
     activation: Floats
     sleeps: Bools  # stays at zero until demand exceeds the activation threshold
     warmup_us: Ints
+    poll_s: Floats
     costed: Bools
     pair_row: Ints  # row of each pair, ascending
     pair_start: Ints  # first pair of each row
@@ -198,6 +199,7 @@ def compile_blocks(services: Sequence[tuple[str, ScalingBlock]]) -> BlockTable:
         ),
         activation=np.array([spec.activation for spec in blocks], np.float64),
         sleeps=np.array([spec.min == 0 and spec.activation > 0 for spec in blocks], np.bool_),
+        poll_s=np.array([block.poll_s for block in blocks], np.float64),
         warmup_us=ints([round(spec.warmup_s * 1e6) for spec in blocks]),
         costed=np.array([spec.cost is not None for spec in blocks], np.bool_),
         pair_row=ints(rows),
