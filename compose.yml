@@ -8,7 +8,7 @@ services:
     build: {context: ., dockerfile: deploy/Containerfile}
     command: [up, --from, docker]
     environment:
-      FLEET_AUTO: ""               # heal,update: what runs unasked
+      FLEET_AUTO: ""               # heal,update,scale: what runs unasked
       FLEET_NOTIFY: ""             # ntfy://HOST/TOPIC, or a notification URL of Watchtower
       FLEET_PUBLIC_URL: ""         # https://THIS-HOST:8800, for the links in messages
       FLEET_HOST: fleetwarden      # this host's name, unique among your hosts; do not change it after the first start

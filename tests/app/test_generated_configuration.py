@@ -1,6 +1,7 @@
 """The files that `up --from` makes of its variables."""
 
 import ssl
+from pathlib import Path
 
 import pytest
 import yaml
@@ -10,6 +11,7 @@ from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.adapters.notifications.channel import is_quiet
 from fleetwarden.app.config.generated import generate
 from fleetwarden.app.config.predecessors import CarriedOver
+from fleetwarden.app.config.scale_switch import SCALE_RULE
 from fleetwarden.app.diagnostics.doctor import examine_files
 from fleetwarden.app.diagnostics.generated import examine_generated
 from fleetwarden.app.offline import configuration_of
@@ -98,7 +100,8 @@ def test_without_variables_everything_asks(tmp_path):
 @pytest.mark.parametrize(
     ("variables", "error"),
     [
-        ({"FLEET_AUTO": "true"}, "expected heal, update or both"),
+        ({"FLEET_AUTO": "true"}, "expected heal, update or scale"),
+        ({"FLEET_UNLABELLED": "scale"}, "expected heal, update or both"),
         ({"FLEET_NOTIFY": "https://h.example/a nosuch://hunter2secret@h"}, "entry 2 of FLEET_NOTIFY"),
         ({"FLEET_NOTIFY": "smtp://h:hunter2secret/"}, "entry 1 of FLEET_NOTIFY"),
         ({"FLEET_NOTIFY": "telegram://1:hunter2secret@telegram?chats=1, 2"}, "entry 2 of FLEET_NOTIFY"),
@@ -266,3 +269,11 @@ def test_a_plane_without_files_cites_labels(tmp_path):
     fleet = with_selected(fleet, [[Selected(name="web", entry=entry)]], BUILT_IN, (), parse)
     assert str(fleet.warnings[0]).startswith("labels  web: label follow is ignored")
     assert fleet.services["web"].source == "labels"
+
+
+def test_scale_turns_the_autoscaler_on_under_one_visible_rule(tmp_path):
+    files = generated(tmp_path, FLEET_AUTO="scale")
+    assert (SCALE_RULE in files["policy.yml"], "FLEET_AUTOSCALER=true" in files[".env"]) == (True, True)
+    assert files["policy.yml"].count("tier: auto") == 1
+    chart = Path(__file__).parents[2] / "deploy/helm/fleetwarden/templates/configmap.yaml"
+    assert SCALE_RULE in chart.read_text()

@@ -17,6 +17,10 @@ rbac:
   # Without it, those logs are withheld from messages and incidents.
   readSecrets: false
 
+# scale: autoscale each workload that has the annotation fleetwarden/autoscale. This adds a rule to the policy, and
+# a selector for annotated workloads to a fleet that has none. Until rbac.mode is act, the actions are dry runs.
+auto: ""
+
 # The contents of fleet.yml, policy.yml and so on, as text (--set-file config.fleet=fleet.yml) or as YAML.
 # A change is loaded without a restart once the kubelet has updated the volume.
 config:

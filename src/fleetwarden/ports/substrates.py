@@ -259,6 +259,7 @@ class Discovery:
     images: Mapping[str, str] = field(default_factory=dict)  # by entry name: the reference that it runs
     requests: Mapping[str, LabelRequests] = field(default_factory=dict)  # by entry name
     dormant: Collection[str] = ()  # the names of entries that a selector keeps, and does not add
+    all_selector: Mapping[str, str] | None = None  # the options of a selector for all workloads, which `init` writes
     machine: str = ""  # differs between two machines that report the same origin; it may change at a reboot
 
 

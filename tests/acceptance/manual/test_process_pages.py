@@ -11,6 +11,8 @@ import pytest
 from tests.acceptance.cli.test_teams import configure
 from tests.acceptance.cli.world import AUTO, SETTINGS, eventually
 from tests.acceptance.manual.transcripts import transcript
+from tests.acceptance.signals import metrics_app
+from tests.adapters.substrates.process.yard import free_ports
 from tests.identity_providers.mock import SECRET, mock_provider
 from tests.manual_parts import ROOT
 from tests.ntfy import ntfy  # noqa: F401 (a fixture)
@@ -81,19 +83,15 @@ def test_from_dry_run_to_live(world):
 
 
 @pytest.mark.deep
-@pytest.mark.needs("prometheus")
-def test_scale_on_load(world, exporter, tmp_path_factory):  # noqa: F811
-    exporter.values = {("jobs_waiting", "shop"): 450}
-    with (
-        prometheus(tmp_path_factory.mktemp("prometheus"), exporter.port) as address,
-        how_to("scale-on-load.md", world, {"http://127.0.0.1:9090": address}) as page,
-    ):
-        world.write("shop.py", "import time; time.sleep(1000)")
-        world.write("signals.yml", page.block("sources:"))
-        world.write("fleet.yml", f"version: 1\n{page.block('services:')}")
+def test_scale_on_load(world):
+    with how_to("scale-on-load.md", world) as page:
+        world.write("shop.py", Path(metrics_app.__file__).read_text())
+        world.write("jobs-0", "450")
+        services = page.block("services:").replace("shop.py", 'shop.py, "{port}", "{index}"')
+        world.write("fleet.yml", f"version: 1\n{services}".replace("8000", str(free_ports(20))))
         starts = "  - {kind: start_service, target: shop, tier: auto}\n"
         world.write("policy.yml", f"version: 1\n{page.block('rules:')}{starts}")
-        start(world, "shop", FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+        start(world, "shop", FLEET_AUTOSCALER="1")
         eventually(lambda: len(world.pids("shop")) == 5)
         page.run()
 

@@ -6,6 +6,12 @@
 {{- if and $http.tlsSecret $http.trustedProxies }}
 {{- fail "set either http.tlsSecret or http.trustedProxies" }}
 {{- end }}
+{{- if hasKey .Values.settings "FLEET_AUTO" }}
+{{- fail "settings.FLEET_AUTO has no effect in the chart: set auto=scale instead" }}
+{{- end }}
+{{- if and .Values.auto (not (has (lower (toString .Values.settings.FLEET_AUTOSCALER)) (list "true" "1" "yes" "on"))) }}
+{{- fail "auto=scale needs settings.FLEET_AUTOSCALER: set it to true" }}
+{{- end }}
 {{- $env := dict "FLEET_CONFIG" "/etc/fleetwarden" "FLEET_DATA_DIR" "/var/lib/fleetwarden/data" "FLEET_HTTP_PORT" "8800" }}
 {{- $secrets := dict "admin" (.Values.adminTokenSecret | default (printf "%s-admin" .Release.Name)) }}
 {{- if $postgresql }}

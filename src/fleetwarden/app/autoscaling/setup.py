@@ -13,6 +13,7 @@ from fleetwarden.app.autoscaling.intents import Lineages
 from fleetwarden.app.autoscaling.shadow import ShadowReports
 from fleetwarden.app.autoscaling.signals import Signals
 from fleetwarden.app.autoscaling.status import ScalingViews
+from fleetwarden.app.autoscaling.surges import SurgePolls
 from fleetwarden.app.settings import Settings
 from fleetwarden.controllers.admission.preconditions import IntentLimits
 from fleetwarden.controllers.autoscaler import demand_poller
@@ -28,9 +29,6 @@ from fleetwarden.controllers.signals.ingest import SignalIntake
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
-from fleetwarden.domain.errors import Retryable
-from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.signals.model import NoSample, Pair, Reading, SampleFault
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.stores import Store
@@ -119,13 +117,8 @@ class Autoscaling:
         self._zero = demand_poller.DemandPoller(
             wakes, lambda: self.autoscaler.sleeping, self.sources.poll, time.monotonic
         )
-        self._store, self._configuration, self._wakes = store, configuration, wakes
-        self._polled: Fleet | None = None
-        self._surges = demand_poller.DemandPoller(
-            wakes, lambda: self.autoscaler.surges, self._read_now, time.monotonic, time.process_time
-        )
-        file = self.sources.file
-        document = self.sources.document
+        self._surges = SurgePolls(store, configuration, wakes, self.sources.provider, lambda: self.autoscaler.surges)
+        file, document = self.sources.file, self.sources.document
         intake = SignalIntake(store, configuration, document, self.sources.authenticator, taken=self.reactive.pushed)
         self.signals = Signals(intake, store, configuration, document, self.sources.provider)
         self.lineages = Lineages(store)
@@ -196,29 +189,11 @@ class Autoscaling:
             Subscription(
                 name=demand_poller.SURGES,
                 interval_s=demand_poller.INTERVAL_S,
-                run=lambda _: self._poll_surges(),
+                run=lambda _: self._surges.run(),
                 leased=False,
                 vital=False,
             ),
         )
-
-    def _poll_surges(self) -> None:
-        """A new line gets its first tick at once, since only a tick says what to poll."""
-        if (fleet := self._configuration.current().fleet) is not self._polled:
-            self._polled = fleet
-            if any(each.scaling is not None and each.scaling.poll_s for each in fleet.services.values()):
-                self._wakes.wake(AUTOSCALER)
-        self._surges.run()
-
-    def _read_now(self, pairs: Sequence[Pair]) -> Mapping[Pair, Reading]:
-        """The ticks report a source that fails."""
-        try:
-            return self.sources.provider.signal_values(pairs, self._store.read(lambda tx: tx.now()))
-        except Retryable as error:
-            fault, reason = SampleFault.SOURCE_FAILED, str(error)
-            return {
-                pair: NoSample(service=pair.service, signal=pair.signal, fault=fault, reason=reason) for pair in pairs
-            }
 
     def standing(self, name: str) -> ServiceEvaluation | None:
         """Return this plane's live evaluation of a service, or None if it has run no tick."""

@@ -14,6 +14,7 @@ from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.tags import is_version
 from fleetwarden.ports.substrates import Discoverer, Discovery, SubstrateProvider
 
+LIVE_GROUP = "groups:\n  default: {mode: live}     # dry_run only simulates actions\n\n"
 FOLLOW_HINT = "\n# For image updates, add to a service:  follow: {track: minor, at_most: latest}\n"
 DRY_RUN_GROUP = """\
 groups:
@@ -53,10 +54,17 @@ class Discovered:
             if label.startswith("fleetwarden.")
         ]
 
+    @property
+    def prefers_selector(self) -> bool:
+        """Whether workloads come and go so often there, or have such labels, that a list of them would not do."""
+        return self.found.all_selector is not None or self.has_labels
+
     def as_selector(self, source: str, flags: Mapping[str, str | None]) -> str:
         """fleet.yml in dry-run mode, with one selector that heals all workloads and updates the labelled ones."""
         given = {flag: value for flag, value in flags.items() if value is not None}
-        selector = {"from": source, **given, "opt_in": ["update"], "group": "default"}
+        everything = self.found.all_selector
+        scope = {**given, "opt_in": ["update"]} if everything is None else {**everything, **given}
+        selector = {"from": source, **scope, "group": "default"}
         listed = yaml.dump({"discover": [selector]}, Dumper=Dumper, sort_keys=False, default_flow_style=None)
         return f"version: 1\n\n{DRY_RUN_GROUP}{listed}"
 

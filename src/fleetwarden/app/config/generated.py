@@ -10,12 +10,13 @@ from fleetwarden.adapters.notifications.channel import is_quiet
 from fleetwarden.app.config.discover import opt_in_providers
 from fleetwarden.app.config.notify_variable import notify_targets
 from fleetwarden.app.config.predecessors import CarriedOver
+from fleetwarden.app.config.scale_switch import SCALE_RULE, SCALE_SETTINGS
 from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.notifications.parser import SEVERITIES, Target
 from fleetwarden.domain.parsing.spellings import unquoted
 from fleetwarden.domain.policy.parser import read_policy
-from fleetwarden.domain.registry.labels import HEAL, UPDATE
+from fleetwarden.domain.registry.labels import HEAL, SCALE, UPDATE
 
 _PLAIN = re.compile(r"[\w/.:,@-]+")
 _TWENTY = "rate_limit: {max: 20, window_s: 1h}, blast_radius: {max_targets: 20, window_s: 1h}"
@@ -87,6 +88,7 @@ def _policy(settings: Settings, carried: CarriedOver, zone: str) -> str:
     automatic = 'target: "*", tier: auto_notify'
     if HEAL in settings.fleet_auto:
         rules += [f"{{kind: restart_service, {automatic}, {_TWENTY}}}", f"{{kind: start_service, {automatic}, {_ALL}}}"]
+    rules += [SCALE_RULE] * (SCALE in settings.fleet_auto)
     if UPDATE in settings.fleet_auto:
         hours = json.dumps(carried.window | {"zone": zone})
         window = f",\n     maintenance_window: {hours}" if carried.window else ""
@@ -108,6 +110,7 @@ def _policy(settings: Settings, carried: CarriedOver, zone: str) -> str:
 
 def _settings(substrate: str, settings: Settings, environment: Mapping[str, str]) -> str:
     own = {"FLEET_RECONCILER": "true", "FLEET_RECONCILER_INTERVAL": "10", "FLEET_ACTUATOR": substrate}
+    own |= SCALE_SETTINGS if SCALE in settings.fleet_auto else {}
     own |= {"FLEET_DATA_DIR": str(settings.fleet_data_dir)}
     own |= {name: environment[name] for name in CLIENT_VARIABLES if environment.get(name)}
     quoted = {name: value if _PLAIN.fullmatch(value) else f"'{value}'" for name, value in own.items()}

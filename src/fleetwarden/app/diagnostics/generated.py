@@ -10,7 +10,7 @@ from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.registry.labels import HEAL, UPDATE
+from fleetwarden.domain.registry.labels import HEAL, SCALE, UPDATE
 from fleetwarden.ports.substrates import ApprovalAdvice
 
 NAMED_MAX = 30
@@ -66,6 +66,11 @@ def _managed(
     for kind, names in groups.items():
         none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
         yield f"{kind.title()}s {_how(kind, settings, carried, zone)}: {_listed(names) or none}"
+    scaled = [name for name, each in services if each.scaling is not None]
+    if SCALE in settings.fleet_auto:
+        yield f"Scales unasked: {_listed(scaled) or 'none yet; label a service fleetwarden.autoscale="2-10 cpu=70"'}"
+    elif scaled and not settings.fleet_autoscaler:
+        yield f"Does not scale, since FLEET_AUTO lacks {SCALE}: {_listed(scaled)}"
     if notified := [name for name, follow in followed if follow.notify_only]:
         yield f"Only notifies of updates: {_listed(notified)}"
     if labelled:

@@ -192,11 +192,11 @@ Duties = Annotated[tuple[str, ...], BeforeValidator(validators.duties)]
 class LabelSettings(BaseModel):
     """The inputs of the configuration that `up --from` and `init --by-label` generate."""
 
-    fleet_auto: Duties = Field(
+    fleet_auto: Annotated[tuple[str, ...], BeforeValidator(validators.automatic_duties)] = Field(
         default=(),
         alias="FLEET_AUTO",
-        description="With [`up --from`](../how-to/run-one-container.md): what runs unasked, of `heal` and `update`, "
-        "with commas. Anything else asks for approval.",
+        description="With [`up --from`](../how-to/run-one-container.md): what runs unasked, of `heal`, `update` and "
+        "`scale`, with commas. Anything else asks for approval.",
     )
     fleet_unlabelled: Duties = Field(
         default=(),

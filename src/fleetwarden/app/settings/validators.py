@@ -5,7 +5,7 @@ from typing import Protocol
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
 from fleetwarden.domain.parsing.spellings import as_hours, as_list, as_time_of_day
-from fleetwarden.domain.registry.labels import HEAL, UPDATE
+from fleetwarden.domain.registry.labels import HEAL, SCALE, UPDATE
 
 ACTUATORS = ("dryrun", "process", "docker", "kubernetes")  # listed here so that settings import no provider
 SPELLINGS = {"k8s": "kubernetes", "dry_run": "dryrun", "dry-run": "dryrun"}
@@ -66,6 +66,13 @@ def duties(value: object) -> object:
     listed = words(lower(value))
     if isinstance(listed, tuple) and not set(listed) <= {HEAL, UPDATE}:
         raise ValueError(f"expected {HEAL}, {UPDATE} or both, with a comma")
+    return listed
+
+
+def automatic_duties(value: object) -> object:
+    listed = words(lower(value))
+    if isinstance(listed, tuple) and not set(listed) <= {HEAL, UPDATE, SCALE}:
+        raise ValueError(f"expected {HEAL}, {UPDATE} or {SCALE}, or several with commas")
     return listed
 
 

@@ -19,6 +19,7 @@ from fleetwarden.domain.registry.label_values import VALUE_MAX, ParseYaml, label
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 
 HEAL, UPDATE = "heal", "update"  # what a selector's `opt_in` can leave to labels
+SCALE = "scale"  # with those two, what FLEET_AUTO can make automatic
 
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
 SCALING = ("autoscale", "scaling")

@@ -26,6 +26,7 @@ from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry.labels import PROTECTED, LabelRequests, invalid_switches, settings_among
 from fleetwarden.ports.substrates import Discovery
 
+ALL, ANNOTATED = "*", "fleetwarden/*"  # selectors beside those of Kubernetes; the second needs a setting of ours
 _DAEMON_SETS = Resource("DaemonSet", "/apis/apps/v1", "daemonsets", Object)
 _RESERVED = frozenset((ACTION, ZEROED, USED_VERSION, PROTECTED, OUTPUT_LABEL))
 
@@ -77,6 +78,7 @@ def discover(environment: Mapping[str, str], options: Mapping[str, str]) -> Disc
 def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
     """Without `namespaces`, it lists all but those of the system."""
     context, scopes = api.context(), namespaces or [""]
+    needs_settings, selector = selector == ANNOTATED, "" if selector in (ALL, ANNOTATED) else selector
     modes = {
         (scaler.metadata.namespace, *scaler.index): mode
         for mode, resource in reversed(SCALERS.items())  # a ScaledObject outranks the HPA that KEDA creates for it
@@ -88,6 +90,7 @@ def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
         for kind, found in _WORKLOADS.items()
         for namespace in scopes
         for item in api.list(found, namespace, selector)[0]
+        if not needs_settings or item.settings
     ]
     names = Counter(workload.metadata.name for _, workload in listed)
     services: dict[str, Mapping[str, object]] = {}
@@ -132,6 +135,11 @@ def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
         labels=labels,
         images=images,
         requests=requests,
+        all_selector={
+            "selector": ALL,
+            "context": context.name,
+            **({"namespace": ",".join(namespaces)} if namespaces else {}),
+        },
     )
 
 

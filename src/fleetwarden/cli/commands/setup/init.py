@@ -7,13 +7,16 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from importlib.resources import files
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
+from fleetwarden.app.config.scale_switch import switched_on
 from fleetwarden.cli.commands.setup.discover import ContextOption, EndpointOption, NamespaceOption, SelectorOption
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import Misconfigured
+from fleetwarden.domain.parsing.spellings import as_list
+from fleetwarden.domain.registry.labels import SCALE
 from fleetwarden.domain.specs.follow import Track
 
 USUAL = Path("fleet")
@@ -38,6 +41,10 @@ def init(
     follow: Annotated[
         Track | None, typer.Option(help="Follow their registries on this track, up to the version that latest names.")
     ] = None,
+    auto: Annotated[
+        Literal["scale"] | None,
+        typer.Option(help="Turn the autoscaler on, allow its actions, and go live. FLEET_AUTO=scale does the same."),
+    ] = None,
     by_label: Annotated[
         bool,
         typer.Option("--by-label", help="Write what up --from runs with these variables, live and with its history."),
@@ -52,6 +59,8 @@ def init(
     if source is not None and by_label:
         if given:
             raise Misconfigured(f"--by-label excludes --{given[0]}", hint="edit the selector in fleet.yml afterwards")
+        if auto:
+            raise Misconfigured("--by-label excludes --auto", hint="add scale to FLEET_AUTO")
         from fleetwarden.app.config.generated import generate
         from fleetwarden.app.config.notify_variable import notify_targets
 
@@ -63,18 +72,24 @@ def init(
     _refuse_existing(folder, [name for name, *_ in WRITTEN])
     shipped = files("fleetwarden") / "data" / "starter"
     texts = {name: (shipped / template).read_text(encoding="utf-8") for name, template, _ in WRITTEN}
-    summary = []
+    about, summary = {name: text for name, _, text in WRITTEN}, []
+    if scales := bool(auto) or SCALE in as_list(os.environ.get("FLEET_AUTO", "").lower()):
+        texts = switched_on(texts)
+        about["policy.yml"] = "the action policy: autoscaling is automatic, and other changes require approval"
     if source is not None:
-        from fleetwarden.app.config.discover import discover, opt_in_providers
+        from fleetwarden.app.config.discover import DRY_RUN_GROUP, LIVE_GROUP, discover, opt_in_providers
 
         result = discover(source, os.environ, **flags)
-        by_selector = result.has_labels and follow is None and source in opt_in_providers()
+        can_select = result.found.all_selector is not None or source in opt_in_providers()
+        by_selector = can_select and follow is None and (result.prefers_selector or scales)
         registry = result.as_selector(source, flags) if by_selector else result.registry(dry_run=True, follow=follow)
+        registry = registry.replace(DRY_RUN_GROUP, LIVE_GROUP) if scales else registry
         texts |= {"fleet.yml": registry, ".env": result.settings(texts[".env"])}
         count = len(result.found.services)
         notes = result.found.notes if by_selector else result.notes
-        summary = [*notes, f"Services found: {count}. Dry-run mode: set mode: live in fleet.yml to act."]
-    _write_all(folder, texts, {name: about for name, _, about in WRITTEN}, summary)
+        mode = "The plane will act on them." if scales else "Dry-run mode: set mode: live in fleet.yml to act."
+        summary = [*notes, f"Services found: {count}. {mode}"]
+    _write_all(folder, texts, about, summary)
 
 
 def _refuse_existing(folder: Path, names: Iterable[str]) -> None:
