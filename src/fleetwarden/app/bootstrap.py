@@ -90,6 +90,7 @@ from fleetwarden.controllers.maintenance.expiry import CADENCE as EXPIRY
 from fleetwarden.controllers.maintenance.expiry import Expiry
 from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
 from fleetwarden.controllers.maintenance.sealer import Sealer
+from fleetwarden.controllers.notifications import workload_events
 from fleetwarden.controllers.observation.capture import PATIENCE_S, CaptureCollector
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
@@ -533,6 +534,10 @@ class Plane:
             every += self.neighbours.subscriptions()
         assigned, scaling = (None, None) if self.shards is None else (self.shards.fence, self.shards.autoscaler_fence)
         every += self._worker_pool()
+        if recorders := self._substrates.recorders:
+            events = workload_events.WorkloadEvents(self.store, self.configuration, recorders)
+            name, interval_s = workload_events.CADENCE, workload_events.INTERVAL_S
+            every.append(polling(name=name, interval_s=interval_s, run=lambda _: events.run(), vital=False))
         every += self.autoscaling.subscriptions(
             self._pausing, lambda name: self.loop.states[name].took_s, scaling, self._sample_load
         )

@@ -28,13 +28,14 @@ def picked(item: Item | None, *names: str) -> Json:
 
 def fleet(status: Item, services: Sequence[Item], incidents: Sequence[Item]) -> Json:
     """The status of these services. Those without a problem are only named."""
-    troubled = sorted(filter(_problem, services), key=_urgency)
+    troubled, names = sorted(filter(_problem, services), key=_urgency), {each["name"] for each in services}
     summary = f"{len(troubled)} of {counted(len(services), 'service')} may need attention"
     return {
         "summary": summary if troubled else f"no problem is known in {counted(len(services), 'service')}",
         "stale": status.get("stale"),
         "problems": [shortened(_in_one_line(each), PROBLEM_MAX) for each in troubled],
         "open_incidents": [f"{each['id']}: {each['title']}" for each in incidents],
+        "recent_releases": [_recent(each) for each in status.get("recent_releases", ()) if each["service"] in names],
         "freezes": [_freeze(each) for each in status["freezes"]],
         "freeze_file": status["freeze_file"],
         "approvals_waiting": status["approvals_waiting"] or None,
@@ -44,6 +45,11 @@ def fleet(status: Item, services: Sequence[Item], incidents: Sequence[Item]) -> 
         "at": status["at"],
         "other_services": [each["name"] for each in services if not _problem(each)],
     }
+
+
+def _recent(release: Item) -> str:
+    name = " ".join(filter(None, (release["service"], release["version"])))
+    return f"{release['at']} {name}, by {release['tool'] or release['origin']}: {release['phase']}"
 
 
 def _urgency(service: Item) -> tuple[bool, bool, bool]:

@@ -41,7 +41,7 @@ class Tools:
         self._connect = connect
 
     def fleet_status(self, name_contains: str = "") -> Json:
-        """What is wrong now: failing, alerting and overloaded services, open incidents, freezes and warnings."""
+        """What is wrong now: failing, alerting and overloaded services, open incidents, recent releases and freezes."""
         status = self._get("status")
         services = [each for each in status["services"] if name_contains in each["name"]]
         incidents = self._get("incidents", state="open")["items"]

@@ -69,6 +69,20 @@ def test_a_firing_alert_leads_the_status_and_the_explanation(world):
     assert explained["alerts"][0]["runbook_url"] == "https://wiki.example/errors"
 
 
+def test_the_status_lists_the_releases_of_the_last_half_hour(world):
+    world.substrate.boot("web", 2, version="1")
+    world.look()
+    assert "recent_releases" not in Assistant(world)("fleet_status")
+    world.clock.advance(5)
+    world.configuration.declare(fleet=a_fleet(a_service("web", replicas=2, version="2")), policy=a_policy())
+    world.look()
+    [release] = Assistant(world)("fleet_status")["recent_releases"]
+    assert " web 2, by deploy: " in release
+    world.clock.advance(1801)
+    world.look()
+    assert "recent_releases" not in Assistant(world)("fleet_status")
+
+
 @pytest.fixture
 def autoscaled(world):
     world.configuration.declare(fleet=a_fleet(scaled()))

@@ -34,6 +34,7 @@ from fleetwarden.ports.substrates import (
 )
 from fleetwarden.ports.system import Clock
 from fleetwarden.ports.updates import ImageChange
+from fleetwarden.ports.workload_events import EventRecorder
 
 log = structlog.get_logger(__name__)
 
@@ -79,6 +80,8 @@ class Substrates:
         self.evidence = tuple(substrate.evidence for substrate in self._open.values())
         self.usage = {name: substrate for name, substrate in self._open.items() if isinstance(substrate, UsageSource)}
         self.endpoints = {name: each for name, each in self._open.items() if isinstance(each, EndpointSource)}
+        acting = {name: self._open[name] for name in self.actuators}
+        self.recorders = {name: each for name, each in acting.items() if isinstance(each, EventRecorder)}
         self.steppers: dict[str, Stepper] = {
             name: stepper for name in self.actuators if (stepper := getattr(self._open[name], "stepper", None))
         }

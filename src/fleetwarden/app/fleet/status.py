@@ -19,6 +19,7 @@ from fleetwarden.app.concerns import further_concerns
 from fleetwarden.app.fleet import overrides as fleet_overrides
 from fleetwarden.app.fleet.circuit_breaker import storm_warnings
 from fleetwarden.app.fleet.health_warnings import health_warnings
+from fleetwarden.app.fleet.recent_releases import recent_releases
 from fleetwarden.app.fleet.symptoms import add_symptoms, shown_status
 from fleetwarden.app.responses import core
 from fleetwarden.app.responses.overrides import ForeignChange
@@ -405,9 +406,11 @@ class FleetViews:
         return int(hops * self.facts.evidence_age_s * SECOND)
 
     def status(self, caller: Caller) -> core.Status:
-        """The first line of `status`, its warnings, and all services."""
+        """The first line of `status`, its warnings, all services and their recent releases."""
         require(caller, Role.VIEWER)
-        return self._status(None)
+        status = self._status(None)
+        names = {each["name"] for each in status["services"]}
+        return {**status, "recent_releases": self._store.read(lambda tx: recent_releases(tx, names))}
 
     def plane_status(self, caller: Caller) -> core.Status:
         """`status` for no service, at a cost that does not grow with the fleet."""

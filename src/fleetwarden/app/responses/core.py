@@ -410,6 +410,17 @@ class Shards(TypedDict):
     planes: dict[str, list[int]]
 
 
+class RecentRelease(TypedDict):
+    """A release of the last half hour. `tool` is the other tool that has made it, where known."""
+
+    service: str
+    at: Time
+    version: str
+    origin: str
+    tool: str | None
+    phase: str
+
+
 class Status(TypedDict):
     """Fleet status. Fields ending in `_s` are in seconds. `stale` says why it may be out of date."""
 
@@ -436,6 +447,7 @@ class Status(TypedDict):
     config_dir: str
     data_dir: str
     services: list[Service]
+    recent_releases: NotRequired[list[RecentRelease]]
 
 
 class Overview(Status):

@@ -1,7 +1,10 @@
 """The open Kubernetes substrate of one plane."""
 
+import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 
+from fleetwarden.adapters.substrates.kubernetes import events
 from fleetwarden.adapters.substrates.kubernetes.actuator import KubernetesActuator
 from fleetwarden.adapters.substrates.kubernetes.endpoints import endpoints
 from fleetwarden.adapters.substrates.kubernetes.history import kept_settings
@@ -20,6 +23,7 @@ from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.releases.differences import RevisionSettings
 from fleetwarden.ports.evidence import LogQuery, RawLog
 from fleetwarden.ports.substrates import ReplicaEndpoint, SubstrateContext, Usage
+from fleetwarden.ports.workload_events import WorkloadEvent
 
 
 class KubernetesSubstrate:
@@ -60,6 +64,13 @@ class KubernetesSubstrate:
 
     def endpoints(self, services: Sequence[Service]) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
         return endpoints(self._clusters, services)
+
+    def record_event(self, service: Service, event: WorkloadEvent) -> None:
+        spec = spec_of(service)
+        with suppress(FleetError):  # the workload is gone, or its cluster does not answer
+            cache = self._clusters.cached(spec)
+            cache.watch([service], time.monotonic() + events.TIMEOUT_S)
+            events.record(cache.api, spec, cache.workload(spec), event)
 
     def settings_of(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
         spec = spec_of(service)
