@@ -20,7 +20,8 @@ assert not any(state.failures for state in plane.loop.states.values())
 list(plane.metrics.collect())
 plane.fleet.status(local_admin())
 plane.stop()
-print("imported:", *(name for name in ("cryptography", "numpy", "psycopg") if name in sys.modules))
+optional = "cryptography", "numpy", "psycopg", "fleetwarden.adapters.signal_sources.replicas"
+print("imported:", *(name for name in optional if name in sys.modules))
 """
 
 

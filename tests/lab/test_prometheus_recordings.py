@@ -4,6 +4,7 @@ import json
 import math
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,12 @@ from urllib.parse import parse_qs
 
 import pytest
 
+from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
+from fleetwarden.adapters.signal_sources.prometheus_range import Span, read_span
+from fleetwarden.adapters.substrates.kubernetes.spec import KubernetesSpec
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Misconfigured, Retryable
+from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
 from fleetwarden.domain.signals.parser import SignalsDocument
 from fleetwarden.domain.signals.sources import SourceSpec
@@ -106,7 +112,7 @@ def test_a_value_is_repeated_until_it_is_too_old(server: Server) -> None:
     found, notes = ask(server, seconds=75)
     assert found == [(0, 5), (15, 6), (30, 6), (45, 6), (60, None), (75, 8)]
     assert notes == []
-    assert 'on (service) label_replace(vector(1), "service", "shop"' in server.asked[0]["query"]
+    assert 'on (service) (label_replace(vector(1), "service", "shop"' in server.asked[0]["query"]
     assert "timestamp(jobs)" in server.asked[0]["query"]
 
 
@@ -197,3 +203,21 @@ def test_invalid_ranges_and_queries_are_refused_before_any_request() -> None:
     with pytest.raises(Misconfigured, match="--query names 'x'"):
         definitions_for("shop", ["q"], {"x": "up"}, SignalsDocument())
     assert definitions_for("shop", ["q"], {"q": "up"}, SignalsDocument())["q"].query == "up"
+
+
+def test_a_backtest_leaves_out_the_series_of_a_namesake(server: Server) -> None:
+    def answer(form):
+        at = points(form)
+        values = [({"service": "shop", "namespace": name}, [(t, n) for t in at]) for name, n in (("a", 1), ("b", 4))]
+        return 200, matrix(*values)
+
+    server.answer = answer
+    spec = KubernetesSpec(cluster="c", context="c", namespace="b", workload_kind="Deployment", name="shop")
+    owners = SeriesOwners([Service(name="shop.b", spec=spec)])
+    jobs = Definition(
+        name="q", kind=SignalKind.QUEUE, unit="", scope=SignalScope.SERVICE, aggregation=Aggregation.FLEET_TOTAL,
+        query="sum by (namespace, service) (jobs)", by="service",
+    )  # fmt: skip
+    with closing(PrometheusSource(SourceSpec(name="main", url=server.url), Path())) as source:
+        values, _, _ = read_span(source, jobs, "shop.b", Span(start=10**15, step_us=10**7, count=2), owners=owners)
+    assert values == [4, 4]

@@ -14,6 +14,7 @@ from fleetwarden.adapters.files.registry import load_fleet
 from fleetwarden.adapters.files.reloading import SIGNALS
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.autoscaling.parser import read_block
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet, ScalingError
 from fleetwarden.domain.parsing.nodes import Node, located
@@ -40,6 +41,11 @@ def declared_block(registry_file: Path, override_file: Path | None, folder: Path
     if found.scaling_error is not None:
         raise _invalid(found.scaling_error, f"the scaling block of {service} cannot be used")
     return found.scaling
+
+
+def declared_owners(registry_file: Path, folder: Path) -> SeriesOwners:
+    """Return the declared workloads, so that a backtest reads the same series as a plane."""
+    return SeriesOwners(load_fleet(folder, providers(), registry=registry_file, override=None).services.values())
 
 
 def _near(service: str, fleet: Fleet) -> str:

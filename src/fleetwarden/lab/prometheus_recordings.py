@@ -15,6 +15,7 @@ import msgspec
 
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
 from fleetwarden.adapters.signal_sources.prometheus_range import Span, known_ends, read_span
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.signals.model import Aggregation, Definition, SignalKind, SignalScope
@@ -88,7 +89,7 @@ def definitions_for(
                 aggregation=Aggregation.FLEET_TOTAL if declared is None else declared.aggregation,
                 query=queries[signal],
             )
-        elif declared is None or not declared.query or declared.lookup:
+        elif declared is None or not declared.query or declared.lookup or declared.scrape:
             origin = f"read from {declared.source}" if declared is not None and declared.source != PUSHED else "pushed"
             reason = (
                 "is not declared for it in signals.yml" if declared is None else f"has no query there: it is {origin}"
@@ -106,6 +107,7 @@ def read_range(
     time_range: Range,
     *,
     progress: Callable[[float], None] = lambda _: None,
+    owners: SeriesOwners | None = None,
 ) -> tuple[Recording, list[str]]:
     """Fetch the recording and its caveats. Raises Retryable, or Misconfigured if the range has no data."""
     span = time_range.span()
@@ -120,7 +122,9 @@ def read_range(
             def report_part(part: float, done: float = done) -> None:
                 progress(done + part * share)
 
-            columns[signal], repeats, warnings = read_span(source, definition, service, span, progress=report_part)
+            columns[signal], repeats, warnings = read_span(
+                source, definition, service, span, progress=report_part, owners=owners
+            )
             new = [place for place, value in enumerate(columns[signal]) if not (place in repeats or isnan(value))]
             strides += [median_low(b - a for a, b in pairwise(new)) if repeats and len(new) > 1 else 1]
             notes += warnings

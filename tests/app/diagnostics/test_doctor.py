@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from fleetwarden.app.config.scale_switch import SCALE_RULE
 from fleetwarden.app.diagnostics import doctor
 from fleetwarden.app.offline import Offline
 from fleetwarden.app.settings import load_settings
@@ -170,3 +171,14 @@ def test_a_rejected_events_file_is_a_finding_and_a_good_one_is_counted(folder: P
     [(level, message)] = examined(folder)["events"]
     assert level == "error"
     assert message.startswith("events.yml:1  sources.main.kind")
+
+
+def test_doctor_warns_when_more_services_autoscale_than_the_blast_radius_allows(folder: Path) -> None:
+    entries = ", ".join(
+        f'{{name: {name}, process: {{command: [sleep, "9"]}}, autoscale: "1-2 cpu=70"}}' for name in "abcd"
+    )
+    (folder / "fleet.yml").write_text(f"version: 1\nservices: [{entries}]")
+    rule = '{kind: scale_service, target: "*", tier: auto, rate_limit: {max: 240, window_s: 1h}}'
+    for written, warns in ((rule, True), (SCALE_RULE, False)):
+        (folder / "policy.yml").write_text(f"version: 1\nrules: [{written}]")
+        assert ("smaller than the 4 services" in str(examined(folder)["configuration"])) == warns

@@ -2,8 +2,10 @@
 
 import pytest
 
-from fleetwarden.domain.fleet import DesiredState, Mode
+from fleetwarden.controllers.notifications.records import StoredRecords, Surroundings
+from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, ServiceStatus
 from fleetwarden.ports.desired import OverrideDraft
+from fleetwarden.wording.stories import condition
 from tests.app.test_resolved_notices import alerts
 from tests.controllers.conftest import Bench
 from tests.controllers.scaling import Scaling, scaled
@@ -71,3 +73,12 @@ def test_an_override_below_the_need_is_reported_unless_it_stops_the_service(benc
     bench.store.transact("override", lambda tx: tx.service_overrides.put(draft))
     expected = "the load needs 8, and an override limits it to 2; run fleetwarden override clear web"
     assert [expected in notice for notice in after(world, 7, 80)] == [True] * notices
+
+
+def test_an_all_clear_claims_no_state_for_a_service_that_is_gone(bench):
+    last_seen = ObservedService(name="web", observed_at=0, source="", status=ServiceStatus.UP, ready=2, total=2)
+    for service, state in ((scaled(), "web is up"), (None, "")):
+        around = Surroundings({"web": service}.get, lambda _: last_seen)
+        assert (
+            bench.store.read(lambda tx, around=around: condition(*StoredRecords(tx, around).state_of("web"))) == state
+        )

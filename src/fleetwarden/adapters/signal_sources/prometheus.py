@@ -10,6 +10,7 @@ import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import Protocol
 
 import msgspec
 import structlog
@@ -17,7 +18,7 @@ import structlog
 from fleetwarden.adapters.signal_sources.batches import QUERY_S, BatchedSource, no_sample
 from fleetwarden.adapters.signal_sources.http_client import HttpClient
 from fleetwarden.domain.autoscaling.averages import REPLICA_LABELS
-from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners, place_of
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.events.workloads import PLACE_LABELS
 from fleetwarden.domain.identifiers import SECOND
@@ -41,6 +42,10 @@ _TOKEN = re.compile(  # matches selectors, and constructs whose names are not se
     rf"{_STRING}|#.*|{_MATCHERS}|\b(?:by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)"
     rf"|(?P<metric>[\w:]+)(?:\s*{_MATCHERS})?(?P<modifier>\s*(?:[\[@(]|offset\b))?"
 )
+
+
+class Labelled(Protocol):
+    metric: dict[str, str]
 
 
 class _Series(msgspec.Struct):
@@ -234,35 +239,35 @@ def _readings(
     return {pair: _owned_reading(definition, pair, named, owners, source) for pair in pairs}
 
 
-def _is_value(entry: _Series) -> bool:
+def _is_value(entry: Labelled) -> bool:
     return entry.metric.get(MARK) not in ("at", "count")
 
 
-def _place(entry: _Series) -> frozenset[tuple[str, str]]:
-    return frozenset((label, entry.metric[label]) for label in PLACE_LABELS if label in entry.metric)
+def owned[S: Labelled](series: Sequence[S], by: str, service: str, owners: SeriesOwners) -> list[S]:
+    """Select the values that may belong to the service, with the scrape times and counts of the same places."""
+    values = [each for each in series if _is_value(each) and service in owners.of(each.metric.get(by, ""), each.metric)]
+    places = {(each.metric[by], place_of(each.metric)) for each in values}
+    return values + [
+        each
+        for each in series
+        if not _is_value(each)
+        if any(name == each.metric.get(by) and place <= place_of(each.metric) for name, place in places)
+    ]
 
 
 def _owned_reading(
     definition: Definition, pair: Pair, named: Mapping[str, Sequence[_Series]], owners: SeriesOwners, source: str
 ) -> Reading:
-    """Read the series that belong to the service, with the scrape times and counts of the same places."""
-    own, rivals, elsewhere = list[_Series](), set[str](), ""
-    for name in owners.names_of(pair.service):
-        places = set()
-        for entry in filter(_is_value, named.get(name, ())):
-            if pair.service in (candidates := owners.of(name, entry.metric)):
-                own.append(entry)
-                places.add(_place(entry))
-                rivals.update(candidates)
-            elif place := _place(entry):
-                elsewhere = f", only one with {', '.join(map('='.join, sorted(place)))}"
-        marks = (entry for entry in named.get(name, ()) if not _is_value(entry))
-        own += [entry for entry in marks if any(place <= _place(entry) for place in places)]
-    if not own:
-        names = " or ".join(sorted(owners.names_of(pair.service)))
-        whose = f" that belongs to {pair.service}" if elsewhere else ""
-        message = f"the response has no series with {definition.by}={names}{whose}{elsewhere}"
+    """Read the series that belong to the service. `named` has all of them, by the value of the label `by`."""
+    names = sorted(owners.names_of(pair.service))
+    candidates = [entry for name in names for entry in named.get(name, ())]
+    if not (own := owned(candidates, definition.by, pair.service, owners)):
+        message = f"the response has no series with {definition.by}={' or '.join(names)}"
+        if place := next((place_of(entry.metric) for entry in candidates if _is_value(entry)), None):
+            message += f" that belongs to {pair.service}, only one with {', '.join(map('='.join, sorted(place)))}"
         return no_sample(pair, SampleFault.MISSING, message, source)
+    values = (entry.metric for entry in own if _is_value(entry))
+    rivals = {service for labels in values for service in owners.of(labels[definition.by], labels)}
     reading = _reading(definition, pair, own, source)
     if isinstance(reading, Sample) and (others := sorted(rivals - {pair.service})):
         doubt = f"its series may belong to {', '.join(others[:3])}: keep the label namespace in the query"

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from fleetwarden.adapters.signal_sources.prometheus import MARK, SERIES_MAX, PrometheusSource, expression
+from fleetwarden.adapters.signal_sources.prometheus import MARK, SERIES_MAX, PrometheusSource, expression, owned
+from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
@@ -68,6 +69,7 @@ def read_span(
     span: Span,
     *,
     progress: Callable[[float], None] = lambda _: None,
+    owners: SeriesOwners | None = None,
 ) -> tuple[list[float], set[int], list[str]]:
     """Return one value per timestamp (NaN without a sample), the places that repeat a scrape, and any warnings.
 
@@ -76,12 +78,17 @@ def read_span(
     """
     dated = bool(definition.age_of) or _SELECTOR.fullmatch(definition.query) is not None
     query = expression(definition) if dated else definition.query
-    if definition.by:
-        query = f'({query}) and on ({definition.by}) label_replace(vector(1), "{definition.by}", "{service}", "", "")'
+    if by := definition.by:
+        names = sorted((owners or SeriesOwners()).names_of(service))
+        wanted = " or ".join(f'label_replace(vector(1), "{by}", "{name}", "", "")' for name in names)
+        query = f"({query}) and on ({by}) ({wanted})"
     found = _Found(span.count)
     for first in range(0, span.count, POINTS_A_PART):
         last = min(first + POINTS_A_PART, span.count) - 1
-        _take(_query(source, query, span, first, last), span, found)
+        answer = _query(source, query, span, first, last)
+        if by and owners is not None:
+            answer.data.result = owned(answer.data.result, by, service, owners)
+        _take(answer, span, found)
         progress((last + 1) / span.count)
     notes = [f"{source.name} warns: {warning[:200]}" for warning in sorted(found.warnings)[:3]]
     if not dated:

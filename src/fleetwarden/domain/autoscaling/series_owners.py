@@ -2,8 +2,13 @@
 
 from collections.abc import Iterable, Mapping
 
-from fleetwarden.domain.events.workloads import HasWorkload, Workload
+from fleetwarden.domain.events.workloads import PLACE_LABELS, HasWorkload, Workload
 from fleetwarden.domain.fleet import Service
+
+
+def place_of(labels: Mapping[str, str]) -> frozenset[tuple[str, str]]:
+    """Return the labels that tell namesakes apart."""
+    return frozenset((label, labels[label]) for label in PLACE_LABELS if label in labels)
 
 
 class SeriesOwners:

@@ -167,6 +167,7 @@ def recording_of(
     if zone or date_order or decimal_mark:
         raise Misconfigured("--timezone, --date-order and --decimal-mark apply to --signals only")
     from fleetwarden.app.storage.data_dir import system_clock
+    from fleetwarden.lab.blocks import declared_owners
     from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
 
     now = system_clock().now()
@@ -184,7 +185,8 @@ def recording_of(
             call.progress(f"read {share:.0%} of {source.name}")
 
     asked_range = Range(start=start, end=end, step_us=max(1, round(step * SECOND)))
-    return read_range(source, definitions, service, asked_range, progress=progress)
+    owners = declared_owners(call.settings.fleet_registry_path, call.settings.config_dir)
+    return read_range(source, definitions, service, asked_range, progress=progress, owners=owners)
 
 
 def zone_of(name: str | None) -> tzinfo:
