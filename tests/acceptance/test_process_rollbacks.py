@@ -2,10 +2,7 @@
 
 import json
 
-import pytest
-
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.incidents import states
 from fleetwarden.ports.stores import Page
 from tests.acceptance.test_process_restoring import passes_its_watch
@@ -41,7 +38,7 @@ def test_a_program_that_was_overwritten_in_place_is_not_rolled_back(host):
     release("3")
     deploy = host.plane.store.read(lambda tx: tx.decisions.list(Page(limit=1)))[0]
     assert "cannot be rolled back" in str(deploy.request.evidence.facts["impact"])
-    with pytest.raises(Refused, match="same command, folder and environment"):
-        host.plane.proposing.propose(
-            local_admin(), kind="rollback_service", target="web", params={"version": "2"}, reason="test"
-        )
+    answer = host.plane.proposing.propose(
+        local_admin(), kind="rollback_service", target="web", params={"version": "2"}, reason="test"
+    )
+    assert (answer["decision"], "same command, folder and environment" in answer["reason"]) == ("deny", True)

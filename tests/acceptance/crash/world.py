@@ -96,7 +96,7 @@ class Service:
             looked = ["/bin/sh", "-c", f'test ! -e "{sick}"']
             process["health"] = {"command": looked, "failures": 1, "timeout_s": 30, "start_grace_s": 0.5}
         if self.version:
-            process["versions"] = {"1.0": {}, "1.1": {}}
+            process |= {"versions": {"1.0": {}, "1.1": {}}, "env": {"RELEASE": "{version}"}}
             looked = ["/bin/sh", "-c", f'test ! -e "{starts.with_name("spoilt-{version}")}"']
             process["health"] = {"command": looked, "failures": 1, "timeout_s": 30, "start_grace_s": 0.5}
         return {

@@ -42,6 +42,7 @@ from fleetwarden.domain.images import same_repository, same_tag, with_image_id
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
+from fleetwarden.domain.policy.validation import FUTILE
 from fleetwarden.domain.reconciliation.impact import (
     summary_of,
     target_of,
@@ -239,7 +240,9 @@ class ProposalOperations:
         current, running = next(unfinished, history.current), running_revisions(seen)
         leaving = current.revision if current else next(iter(running), revisions.declared(service, service.version))
         copied = self._store.read(lambda tx: _copy_to_restore(tx, history, seen, choice))
-        target = checked(stable(history, leaving, service, known), service, seen)
+        target = stable(history, leaving, service, known)
+        if not (isinstance(target, Target) and why_futile(target.release.revision, seen)):  # the gate denies that
+            target = checked(target, service, seen)
         if current is not None and current.origin is Origin.ROLLBACK:
             target = Escalate(reason=f"{service.name} was rolled back, and a rollback is not rolled back")
         elif current is not None and copied is not None and isinstance(target, Target):
@@ -335,7 +338,7 @@ class ProposalOperations:
             if choice is not DataChoice.KEEP:
                 request = self._store.read(lambda tx: _with_kept_data(tx, request, service))
             request = self._store.read(lambda tx: _with_members_left(tx, request))
-            _refuse_futile(request, seen)
+            request = _marked_if_futile(request, seen)
         if kind == Kind.DEPLOY:
             request = self._as_lone_deploy(request, service, seen)
         request = caller.attribute(msgspec.structs.replace(request, holds=True, break_glass=break_glass))
@@ -636,7 +639,7 @@ def _refuse_other_body(
         raise other_body(before)
 
 
-def _refuse_futile(rollback: ActionRequest, seen: ObservedService) -> None:
-    """Raise Refused if the rollback would start what runs already."""
-    if reason := why_futile(target_of(rollback), seen):
-        raise Refused(f"nothing was proposed: {reason}", code="not_served")
+def _marked_if_futile(rollback: ActionRequest, seen: ObservedService) -> ActionRequest:
+    """Have the gate deny a rollback that would start what runs already."""
+    reason = why_futile(target_of(rollback), seen)
+    return rollback.with_fact(FUTILE, reason) if reason else rollback

@@ -285,6 +285,8 @@ class _Walk:
         problem = validation.check(self.request)
         if problem is not None:
             return _Answer(True, f"the request is malformed: {problem}", "structural check", BUILT_IN, Cause.MALFORMED)
+        if why := self.request.evidence.facts.get(validation.FUTILE):
+            return _Answer(True, f"it would change nothing: {why}", "structural check", BUILT_IN, Cause.MALFORMED)
         self.observing = self.request.kind in OBSERVING_KINDS
         return None
 

@@ -21,6 +21,7 @@ MAX_TEXT = 512  # characters of one text parameter
 MAX_TARGET = 256  # characters
 OWN_KIND = re.compile(r"[A-Za-z][A-Za-z0-9_.:/-]{0,63}")  # custom kind names
 PLAIN_TARGET = re.compile(r"[A-Za-z0-9._/-]{1,256}")  # fast path for typical targets
+FUTILE = "futile"  # a fact of a request: why it could change nothing
 _GLOB_CHARS = frozenset("*?[]")
 
 _SCALE, _DEPLOY = Kind.SCALE, Kind.DEPLOY  # cached, since enum member access is slow
