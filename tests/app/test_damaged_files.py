@@ -113,13 +113,15 @@ def test_each_invalid_entry_keeps_its_own_last_valid_version_across_restarts(sit
     assert counts_after("{name: web, replicsa: 3, desired: stopped}, {name: db}") == {"db": 1}
 
 
-def test_a_typo_in_a_working_address_leaves_that_address_in_force(site, webhook):
-    for url in (f"{webhook.url}/", "ntyf://127.0.0.1/topic"):
-        site.write("notify.yml", f"targets: {{a: {{url: '{url}'}}}}\nroutes: [{{to: [a]}}]")
+@pytest.mark.parametrize("restart", [False, True], ids=["reload", "restart"])
+def test_a_typo_in_a_working_address_leaves_that_address_in_force(site, webhook, restart):
+    start(site, webhook)
+    routes = site.folder / "notify.yml"
+    routes.write_text(routes.read_text().replace("http://", "htp://"))
+    if restart:
         site.restart()
-        site.run(20, step=10, passes=EVERY_PASS)
-        file = site.plane.components.notifications.file
-        assert (file.current().targets["a"].url, bool(file.problems)) == (f"{webhook.url}/", url.startswith("ntyf"))
+    site.run(70, step=10, passes=EVERY_PASS)
+    assert any("notify.yml is invalid" in str(body) for _, body in webhook.accepted)
 
 
 def test_an_unreadable_env_file_at_a_restart_costs_only_its_own_service(site):
