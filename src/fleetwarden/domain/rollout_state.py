@@ -312,7 +312,7 @@ class Rollout(Record):
         """Whether a halt leaves all the old replicas running on data that a job of the release may have changed."""
         if not self.jobs or self.replaced:
             return False
-        snapshot_covers_all_data = bool(self.stopped_at) and not self.gaps
+        snapshot_covers_all_data = bool(self.stopped_at) and not (self.gaps or self.left)
         if not snapshot_covers_all_data:
             return True
         # The snapshot undoes the job, unless the snapshot is gone, or restoring it would lose later writes.

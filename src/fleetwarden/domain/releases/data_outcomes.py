@@ -21,6 +21,8 @@ def of_deploy(release: Release, rollout: Rollout | None, *, has_halted: bool) ->
     release = replace(_with_copy(release, rollout), stopped_at=rollout.stopped_at, migrated=bool(rollout.jobs))
     if not has_halted:
         return release
+    if release.unrestored:  # a person has ended its restore, which may be half done
+        return replace(release, data=DataState.CHANGED, left=_left(rollout))
     lacks_restore = _lacks_restore(rollout)
     if rollout.leaves_migrated_data or (rollout.has_run_release and not rollout.keeps_writes):
         release = replace(release, unrestored=_unrestored(release, rollout, lacks_restore=lacks_restore))
