@@ -203,3 +203,9 @@ def test_what_an_update_has_found_asks_at_the_next_one():
     foreseen = record_of(WEB, POSTGRES)
     examined = record_of(WEB, POSTGRES, examined={"db": Examination(databases=2)})
     assert (foreseen.unanswered(), treatments(foreseen.after(examined, was_cancelled=False))) == ((), {DB: NONE})
+
+
+def test_a_volume_that_the_snapshot_of_another_member_has_is_no_gap():
+    worker = container("worker", "files:/data")
+    record = record_of(worker, uncopied=Cause.SWITCHED_OFF, copied_by_others=(worker.mounts[0].source,))
+    assert (treatments(record), record.paths) == ({"/data": COPIED}, ())

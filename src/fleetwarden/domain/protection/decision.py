@@ -65,6 +65,8 @@ def _places_of_mounts(facts: Facts, folders: Sequence[Mount], stopping: Collecti
             continue
         if mount not in folders:
             yield place(name, Cause.HOST_TREE, mount.source)
+        elif (facts.declared or facts.uncopied) and any(within(mount.source, by) for by in facts.copied_by_others):
+            yield place(name)
         elif facts.declared:
             yield place(name, Cause.UNDECLARED)
         elif facts.uncopied is not None:

@@ -20,6 +20,7 @@ class Facts(Record):
     uncopied: Cause | None = None  # why the update takes no snapshot at all
     declared: tuple[str, ...] = ()  # the folders that its settings name
     is_declared_elsewhere: bool = False  # another member's settings name folders
+    copied_by_others: tuple[str, ...] = ()  # the folders of the host that the snapshots of other members have
     known_servers: tuple[str, ...] = ()  # services of its project that a snapshot has, however they are linked now
     backs_up: bool = False
     off_limits: tuple[str, ...] = ()  # the selectors of the workloads that the policy does not let it stop

@@ -3,7 +3,7 @@
 The record follows the facts until the copy begins. From then on it is the one that the rollout has stored.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
 from msgspec.structs import replace
@@ -26,7 +26,7 @@ from fleetwarden.domain.protection import decision
 from fleetwarden.domain.protection.facts import Facts
 from fleetwarden.domain.protection.layout import Examination
 from fleetwarden.domain.protection.record import Cause, Protection, Treatment, place, server_name
-from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.applications import Member, application_of
 from fleetwarden.domain.releases.versions import SNAPSHOT, takes_copy
 from fleetwarden.domain.rollout_state import Rollout, Task
 from fleetwarden.domain.rollouts.reservations import has_begun
@@ -97,10 +97,12 @@ class SnapshotPlan:
         if self.application is None or (own := self.application.member(self._service.name)) is None:
             return []
         earlier = self.application.members[: self.application.members.index(own)]
+        return self._folders_of(each for each in self.application.members if each in earlier or each.declares_copies)
+
+    def _folders_of(self, members: Iterable[Member]) -> list[str]:
         return [
             folder
-            for member in self.application.members
-            if member in earlier or member.declares_copies
+            for member in members
             for replica in self._endpoint.last.get(member.workload, ())[:1]
             for path in member.copies
             if (folder := location(replica.settled, path))
@@ -141,11 +143,13 @@ class SnapshotPlan:
         facts = replace(facts, examined=self._examined or {})
         if (application := self.application) is not None:
             lead = next((each.name for each in application.members if each.stepped and each.takes_snapshot), "")
+            others = (each for each in application.members if each.name != self._service.name)
             facts = replace(
                 facts,
                 leads=lead == self._service.name,
                 uncopied=facts.uncopied or (None if application.stops_for_s else Cause.NO_STOP),
                 is_declared_elsewhere=any(each.declares_copies for each in application.members),
+                copied_by_others=tuple(self._folders_of(others)) if application.stops_for_s else (),
             )
         if self.task is not Task.RESTORE:
             return facts
