@@ -15,6 +15,7 @@ class History:
         self.story, self.world, self.oracle = story, world, Oracle(story, world)
         self._builds = defaultdict(lambda: [Build()])
         self._registry_down, self._unpulled = False, {}  # by service, the release that the twin could not pull
+        self._messages_read = 0
 
     def play(self):
         began, events = self.world.now(), self.story.events
@@ -48,6 +49,14 @@ class History:
         while self.world.now() < until - 0.001:
             self.world.advance(until)
             self.oracle.observe()
+            self._approve_fixes()
+
+    def _approve_fixes(self):
+        """Whoever publishes a fix also lets it start on the data that the failed release has left."""
+        news, self._messages_read = self.world.messages[self._messages_read :], len(self.world.messages)
+        for _, message in news:
+            if "its last update may have damaged its data" in message["text"] and self.oracle.plane_works:
+                self.world.command("approvals", "grant", message["approval"] or "", "--reason", "a story")
 
     def _begin(self, event):
         world, builds, build = self.world, self._builds[event.service], None

@@ -1118,6 +1118,7 @@ class Oracle:
                 each["title"]
                 for each in own
                 if not (aborted and (each["kind"] == "failed_release" or " was aborted, " in each["title"]))
+                if not ("had no copy" in each["progress"] and self._was_released_without_copy(name))
             ]
             self._require(
                 not stale
@@ -1131,6 +1132,15 @@ class Oracle:
                 name,
                 f"serves, and has the incident {stale}",
             )
+
+    def _was_released_without_copy(self, name):
+        """Whether a release of its application could write to data that had no copy. A person closes that incident."""
+        members = [self.story.shape(each) for each in self.story.application(name)]
+        is_copied = self.story.platform == COMPOSE and any("snapshot" in dict(each.rollout) for each in members)
+        needed = {each for member in members for each in self.story.dependencies(member.name)}
+        has_server = any(self.story.shape(each).volume for each in needed - {each.name for each in members})
+        has_gap = any(DATABASES.get(each.database) or (each.volume and not is_copied) for each in members)
+        return (has_server or has_gap) and any(self._kinds(each.name, 0) & RELEASES for each in members)
 
     def _compare_with_twin(self, shape, twin, actions):
         """It is down, and its twin serves. The twin obeys no policy, and each release restarts it."""

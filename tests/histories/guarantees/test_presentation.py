@@ -117,7 +117,8 @@ def test_a_hang_in_a_wait_for_a_data_folder_offers_no_promotion_before_that_is_b
 
 
 def test_a_restored_revision_that_hangs_is_not_taken_for_the_failed_one():
-    with released(single(COMPOSE, replace(WEB, released_by="hand", volume=True)), "crash") as (world, _):
+    web = replace(WEB, released_by="hand", volume=True, rollout=(("snapshot", ()),))
+    with released(single(COMPOSE, web), "crash") as (world, _):
         until(world, lambda: world.get("/quarantines")["items"])
         world.begin(Event(0, "recovery", "web", 0, 600))
         shown = until(world, lambda: [each for each in world.get("/incidents")["items"] if "left" in each["progress"]])
@@ -147,7 +148,7 @@ def test_the_rollback_of_a_healthy_release_offers_its_snapshot():
 
 
 @pytest.mark.parametrize("build", [1, 2])
-def test_an_approved_rollback_that_hangs_on_later_data_can_be_aborted_or_replaced_by_a_restore(build):
+def test_an_approved_rollback_that_hangs_on_later_data_can_be_aborted_and_followed_by_a_restore(build):
     web = replace(WEB, released_by="follow", volume=True, rollout=(("snapshot", ("/data",)),))
     with released(single(COMPOSE, web), "good") as (world, user):
         until(world, lambda: world.get("/watches?state=success")["items"])
@@ -156,10 +157,10 @@ def test_an_approved_rollback_that_hangs_on_later_data_can_be_aborted_or_replace
         world.command("approvals", "grant", "A-1")
         user.open(f"/incidents/{message(world, 'abort the rollback')['incident']}")
         world.end(hang)
-        if build == 2:
-            user.press("Abort the rollout")
-        else:
-            [copy] = world.get("/services/web/snapshots")["items"]
+        user.press("Abort the rollout")
+        if build == 1:
+            until(world, lambda: not world.get("/actions?state=running")["items"])
+            _before_rollback, copy = world.get("/services/web/snapshots")["items"]
             assert (ran := world.command("snapshots", "restore", "web", copy["id"]))[0] == 0, ran
         until(world, lambda: [each.build.number for each in world.runs("web") if each.ready] == [build])
 
