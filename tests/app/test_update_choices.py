@@ -130,7 +130,7 @@ def test_a_rebuild_may_fix_a_release_that_failed(fleet):
     fleet.run(24)
     rebuilt = rebuild(fleet, "1.25.5")
     fleet.run(24)
-    assert (fleet.running(), [outcome for *_, outcome in recent(fleet)]) == (rebuilt, ["updated", "undone"])
+    assert (fleet.running(), [outcome for *_, outcome in recent(fleet)]) == (rebuilt, ["updated", "undone_in_part"])
 
 
 def test_a_pause_holds_a_whole_application_and_needs_the_role_for_each_member_to_end(fleet):

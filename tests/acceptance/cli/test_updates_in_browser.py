@@ -34,7 +34,7 @@ def test_an_update_is_read_skipped_deployed_and_paused_on_a_phone(fleet):
         fleet.push(version, broken=broken)
         fleet.run(24)
     with console(fleet, "/updates", **PHONE) as page:
-        expect(page.locator("#recent .row")).to_contain_text(["1.25.4 → 1.25.6", "Failed, undone", "first → 1.25.4"])
+        expect(page.locator("#recent .row")).to_contain_text(["1.25.4 → 1.25.6", "Failed, went back", "first → 1.25.4"])
         expect(page.get_by_role("link", name="Notes: database")).to_have_attribute("href", SOURCE)
         check_layout(page, "updates")
         expect(page.locator("#update-database")).to_have_attribute("style", HELD_HEIGHT)

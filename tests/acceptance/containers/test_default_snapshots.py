@@ -129,20 +129,21 @@ def test_a_neighbour_holds_no_update_and_loses_no_write(world, rig, notes, tmp_p
     eventually(lambda: "failed, went back" in world.run("updates").out)
 
 
-def test_a_rollback_that_keeps_the_data_copies_it_first_also_to_a_newer_version(world, rig, notes):
+@pytest.mark.parametrize("rollbacks", [1, pytest.param(2, marks=pytest.mark.deep)])
+def test_a_rollback_that_keeps_the_data_copies_it_first_also_to_a_newer_version(world, rig, notes, rollbacks):
     notes.up(None, command=f"test ! -e /data/converted || rm /data/converted /data/db/rows; {SERVES}")
     world.write("policy.yml", json.dumps(SELF_APPROVAL))
     notes.push(f"{CONVERTS}; {SERVES}")
     wait_for(lambda: world.ask("/watches?state=success")["items"], lambda: world.run("status").out)
     newer = world.ask("/services/shop-web")["observed"]["version"]
-    for count, (words, rows) in enumerate(((["--keep-data"], "later"), ([newer], "latest")), 1):
+    for count, (words, rows) in enumerate(((["--keep-data"], "later"), ([newer], "latest"))[:rollbacks], 1):
+        eventually(lambda: not world.ask("/watches?state=running")["items"])
         notes.on_data(f"echo {rows} >/data/db/rows")
         ran = world.run("rollback", "shop-web", *words, "--reason", "it is wrong")
         for approval in world.ask("/approvals?state=pending")["items"]:
             assert world.run("approvals", "grant", approval["id"]).code == 0
         assert notes.ended("rollback", count) == ["succeeded"] * count, ran
         assert exported(world, notes.copies()[0]["id"], "/data/db/rows") == {"data/db/rows": f"{rows}\n"}
-        eventually(lambda: not world.ask("/watches?state=running")["items"])
 
 
 @pytest.mark.deep

@@ -108,6 +108,7 @@ def test_a_failed_migration_of_its_own_database_is_undone_unasked(world, shop, w
     assert [each for each in world.ask("/executions")["items"] if each["target"] == "shop-db"] == []
 
 
+@pytest.mark.deep
 def test_a_pruned_job_is_known_to_use_the_database_that_it_depends_on(world, rig, shop):
     migrates = f"DB_HOST=$(echo d)b; test $VERSION = 1 || {{ {MIGRATES}; exit 3; }}".replace("$", "$$")
     job = {"image": shop.images.shop, "volumes": OF_HOST, "command": ["sh", "-c", migrates]}
@@ -182,6 +183,19 @@ def test_an_old_version_that_no_longer_listens_is_not_called_up(world, rig, shop
 
 
 @pytest.mark.deep
+def test_a_failed_migration_of_a_shared_database_stays_quarantined_after_a_repair(world, rig, shop):
+    shop.up(mounts=["/files"], **SHARED["a setting"][0])
+    shop.update_after_question(f"{MIGRATES}; exit 3")
+    wait_for(lambda: "fails too" in str(world.ask("/incidents")), lambda: world.run("status").out)
+    shop.sql("alter table notes rename body to text")
+    eventually(lambda: rig.answers("shop-web-1"))
+    world.wait_until_up("shop-web")
+    check(world)
+    [update] = world.ask("/updates")["items"]
+    assert (update["state"], len(world.ask("/quarantines")["items"])) == ("failed", 1), update
+
+
+@pytest.mark.deep
 def test_a_database_that_other_hosts_can_reach_is_copied_and_restored_by_a_person(world, shop):
     shop.up(db={"ports": ["5432"]})
     world.write("policy.yml", json.dumps(SELF_APPROVAL))
@@ -214,7 +228,7 @@ def test_a_restore_that_a_newer_server_rejects_is_put_back(world, rig, shop):
     assert "db now has another image" in approval["reason"]
     assert world.run("approvals", "grant", approval["id"]).code == 0
     assert shop.ended("rollback") == ["failed"]
-    eventually(lambda: rig.answers("shop-web-1"))
+    eventually(lambda: rig.answers("shop-web-1", "2"))
     assert (shop.sql("select count(body) from notes"), rig.version("shop-web-1")) == ("20", "2")
     assert "the newer data was put back" in str(world.ask("/actions"))
 
@@ -231,6 +245,7 @@ def test_a_plane_that_is_killed_while_the_database_is_stopped_starts_it_again(wo
     assert (shop.sql("select count(text) from notes"), rig.version("shop-web-1")) == ("50", "2")
 
 
+@pytest.mark.deep
 def test_a_stopped_member_does_not_make_the_database_shared(world, rig, shop):
     shop.up(worker=True)
     rig.docker("stop", "shop-worker-1")

@@ -164,6 +164,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
         "/page/quarantine",
         "/page/update",
         "/page/updates",
+        "/page/unprotected",
         "/updates",
         "/sso/start",
         "/sso/callback",

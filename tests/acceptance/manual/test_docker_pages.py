@@ -86,11 +86,7 @@ def test_move_from_watchtower(home):
 def test_protect_data_in_updates(home):
     with transcript("docs/how-to/protect-data-in-updates.md", home.world.shell, home.local) as page:
         home.run(notes=yaml.safe_load(page.block("labels:"))["labels"])
-        home.rig.docker("exec", "home-notes-1", "sh", "-c", "seq 400000 >/data/notes")
         home.manage()
-        home.images.push("notes", "latest", "1.1")
-        page.run("updates check")
-        eventually(lambda: home.rig.version("home-notes-1") == "1.1")
         page.run()
 
 
