@@ -238,6 +238,16 @@ COMPONENTS = {
             conda=True,
         ),
         Component(
+            name="llama-server",
+            used_for="autoscaling a real llama.cpp server",
+            packages=("llama.cpp=*=cpu*",),
+            elsewhere="not available; these tests mount conda-forge's build into containers",
+            find=lambda: _on_path(str(CONDA / "llama-server/bin/llama-server")),
+            usable=rigs_usable,
+            conda=True,
+            deep=True,
+        ),
+        Component(
             name="actionlint",
             used_for="checking the hosted workflows",
             packages=("actionlint",),

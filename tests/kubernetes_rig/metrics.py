@@ -13,6 +13,7 @@ from tests.kubernetes_rig.cluster import ENV, SCRIPT, until
 
 NODE = "10.244.0.1"  # the rig's bridge, inside its network namespace
 WINDOW_S = 15
+EXTERNAL = "external.metrics.k8s.io"
 
 
 def ready_for_s(pod):
@@ -49,8 +50,8 @@ def served_metrics(kube, millicores):
 
 
 @contextmanager
-def served_items(kube, items):
-    """Serve the PodMetrics that `items()` returns, of any namespace, through a Service in this one."""
+def served_items(kube, items, group="metrics.k8s.io"):
+    """Serve the metrics that `items()` returns, of any namespace, through a Service in this one."""
     cluster, stop = kube.cluster, Event()
     file = cluster.folder / "metrics.json"
 
@@ -63,7 +64,14 @@ def served_items(kube, items):
             publish()
 
     publish()
-    program = [sys.executable, Path(__file__).with_name("metrics_server.py"), cluster.folder / "state", file, NODE]
+    program = [
+        sys.executable,
+        Path(__file__).with_name("metrics_server.py"),
+        cluster.folder / "state",
+        file,
+        NODE,
+        group,
+    ]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen([SCRIPT, "run", cluster.folder, *program], env=ENV, **pipes) as server:
         port = int(server.stdout.readline())
@@ -71,15 +79,15 @@ def served_items(kube, items):
         endpoints = {"ports": [{"name": "https", "port": port}], "endpoints": [{"addresses": [NODE]}]}
         labels = {"labels": {"kubernetes.io/service-name": "metrics"}}
         kube.apply("EndpointSlice", "metrics", labels, addressType="IPv4", **endpoints)
-        spec = {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}
+        spec = {"group": group, "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}
         spec |= {"insecureSkipTLSVerify": True, "service": {"name": "metrics", "namespace": kube.name}}
-        kube.apply("APIService", "v1beta1.metrics.k8s.io", spec=spec)
-        until(lambda: cluster.http.get(f"/apis/metrics.k8s.io/v1beta1/namespaces/{kube.name}/pods").is_success)
+        kube.apply("APIService", f"v1beta1.{group}", spec=spec)
+        until(lambda: cluster.http.get(f"/apis/{group}/v1beta1/namespaces/{kube.name}/pods").is_success)
         with ThreadPoolExecutor(1) as pool:
             publishing = pool.submit(keep_publishing)
             try:
                 yield
             finally:
                 stop.set()
-                kube.delete("v1beta1.metrics.k8s.io", "APIService")
+                kube.delete(f"v1beta1.{group}", "APIService")
             publishing.result()

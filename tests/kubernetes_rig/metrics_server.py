@@ -1,14 +1,15 @@
-"""Runs in the rig's network namespace, and serves files as metrics.k8s.io until stdin ends. Prints its port."""
+"""Runs in the rig's network namespace, and serves a file as a metrics API until stdin ends. Prints its port."""
 
 import json
 import ssl
 import sys
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
 from urllib.parse import parse_qs, urlsplit
 
-GROUP = "metrics.k8s.io/v1beta1"
+GROUP = f"{sys.argv[4]}/v1beta1"
 RESOURCE = {"name": "pods", "singularName": "", "namespaced": True, "kind": "PodMetrics", "verbs": ["get", "list"]}
 
 
@@ -19,7 +20,11 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         url = urlsplit(self.path)
         body = {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": GROUP, "resources": [RESOURCE]}
-        if url.path.endswith("/pods"):
+        if GROUP.startswith("external.") and "/namespaces/" in url.path:
+            now = {"metricLabels": {}, "timestamp": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"}
+            items = [item | now for item in json.loads(Path(sys.argv[2]).read_text())]
+            body = {"kind": "ExternalMetricValueList", "apiVersion": GROUP, "metadata": {}, "items": items}
+        elif url.path.endswith("/pods"):
             app = parse_qs(url.query).get("labelSelector", [""])[0].removeprefix("app=")
             items = json.loads(Path(sys.argv[2]).read_text())
             items = [item for item in items if app in ("", item["metadata"]["labels"]["app"])]
