@@ -13,6 +13,7 @@ from fleetwarden.adapters.files.documents import find_yaml, read_document, read_
 from fleetwarden.adapters.files.registry import load_fleet
 from fleetwarden.adapters.files.reloading import SIGNALS
 from fleetwarden.app.plugins.substrates import providers
+from fleetwarden.domain.autoscaling import line
 from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.autoscaling.series_owners import SeriesOwners
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -84,14 +85,14 @@ def _inner(node: Node, service: str) -> Node:
     """The block within a file."""
     if not node.mapping:
         raise Misconfigured(f"{node.file} cannot be used", [Problem(node.file, node.line, "it is not a mapping")])
-    if (only := node.get("scaling")) is not None:
+    if (only := _block_of(node)) is not None:
         return only
     services = node.get("services")
     if services is None:
         return node
     for entry in services.items() if services.is_list else ():
         name = entry.get("name") if entry.mapping else None
-        block = entry.get("scaling") if entry.mapping else None
+        block = _block_of(entry) if entry.mapping else None
         if name is not None and name.value == service:
             if block is None:
                 raise Misconfigured(
@@ -100,6 +101,15 @@ def _inner(node: Node, service: str) -> Node:
                 )
             return block
     raise Misconfigured(f"{node.file} declares no service {service!r}")
+
+
+def _block_of(entry: Node) -> Node | None:
+    """Its `scaling` block, or the one that its `autoscale` line stands for."""
+    if (written := entry.get(line.KEY)) is None:
+        return entry.get("scaling")
+    if isinstance(block := line.read_line(written), ScalingError):
+        raise _invalid(block, f"{entry.file} cannot be used")
+    return located(dict(block.raw), written.file, written.line)
 
 
 def _laid_over(node: Node, declared: ScalingBlock | None) -> Node:

@@ -10,6 +10,7 @@ from fleetwarden.domain.autoscaling.parser import read_block
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.registry.parser import read_fleet
 from fleetwarden.domain.signals.parser import SignalsDocument
+from fleetwarden.lab.blocks import alternative
 from tests.domain.registry.test_labels import labelled
 
 
@@ -73,3 +74,9 @@ def test_an_override_replaces_a_line_or_a_block_with_either():
 def test_advice_on_a_line(line, warnings):
     found = [text for text, _ in scaling_advice(fleet_with(f'autoscale: "{line}"'), SignalsDocument(), 15)]
     assert [part in text for part, text in zip(warnings, found, strict=True)] == [True] * len(warnings)
+
+
+def test_a_backtest_compares_the_line_of_another_file(tmp_path):
+    (other := tmp_path / "other.yml").write_text('services: [{name: web, autoscale: "3-7 jobs=10"}]')
+    _, block = alternative(str(other), "web", None)
+    assert (block.min, block.max, block.cooldown_up_s) == (3, 7, 0)

@@ -25,11 +25,4 @@ services:
   #     env: {LOG_LEVEL: info}
   #     health: {http: "http://127.0.0.1:{port}/healthz"} # or {tcp: "{port}"}, {command: [..]}, alive
   #     stop_grace_s: 10         # between SIGTERM and SIGKILL
-  #   scaling:                   # needs FLEET_AUTOSCALER in .env, and a rule in policy.yml
-  #     min: 2
-  #     max: 10
-  #     signal: substrate_cpu    # percent of one core per replica; or a signal from signals.yml
-  #     target: 60
-  #     scale_up_step: 10        # grow at once, up to max
-  #     cooldown_up_s: 15
-  #     scale_down_step: 25%     # shrink slowly, by a quarter every five minutes
+  #   autoscale: "2-10 cpu=70"   # needs FLEET_AUTOSCALER in .env, and its rule in policy.yml
