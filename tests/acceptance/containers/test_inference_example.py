@@ -2,10 +2,12 @@
 
 import json
 import shutil
+import time
 
 import pytest
 import yaml
 
+from fleetwarden.app.config.selection import POLL_S
 from tests import llama
 from tests.acceptance.cli.world import eventually
 from tests.docker_rig import IMAGE, SCRIPT
@@ -47,3 +49,19 @@ def test_cpu_is_a_percentage_of_the_limit(rig, plane):
     busy = {"command": ["sh", "-c", "while :; do :; done"], "cpus": 0.1, "stop_grace_period": "1s"}
     project, _ = rig.compose(replicas=1, probe=False, labels={"fleetwarden.autoscale": "1-2 cpu=70"}, **busy)
     eventually(lambda: replicas(rig, project) == 2, plane.text)
+
+
+def test_a_labelled_service_stays_known_at_zero_and_wakes(world, rig):
+    block = "{min: 0, max: 2, signal: jobs, target: 1, cooldown_down_s: 0, scale_up_step: 2}"
+    project, _ = rig.compose(replicas=1, probe=False, labels={"fleetwarden.scaling": block})
+    world.write("fleet.yml", f"discover: [{{from: docker, opt_in: [heal, update], endpoint: '{rig.address}'}}]")
+    world.write("signals.yml", "signals: {jobs: {source: pushed, kind: queue, aggregation: fleet_total, unit: items}}")
+    world.up(FLEET_ACTUATOR="docker", FLEET_AUTOSCALER="1", FLEET_AUTOSCALER_INTERVAL="1")
+
+    def follows(jobs):
+        world.run("signals", "push", "test", f"{project}-web", "--kind=queue", "--unit=items", f"--value={jobs}")
+        return replicas(rig, project) == jobs
+
+    eventually(lambda: follows(0))
+    time.sleep(2 * POLL_S)  # discovery lists the engine again
+    eventually(lambda: follows(2))

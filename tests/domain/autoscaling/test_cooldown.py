@@ -71,3 +71,10 @@ def test_the_first_scale_down_waits_one_cooldown_from_readiness(ready_s, scaled_
     seen = ObservedService(name="web", observed_at=0, source="", status=ServiceStatus.UP, created_at=999 * SECOND)
     history = History(service="web", releases=(release,))
     assert first_cooldown(ScalingBlock(line=1), history, seen, scaled_at, 1200 * SECOND).until == until
+
+
+def test_a_count_above_the_maximum_waits_for_no_first_cooldown():
+    seen = ObservedService(name="web", observed_at=0, source="", status=ServiceStatus.DEGRADED, total=9)
+    assert (
+        first_cooldown(ScalingBlock(line=1, max=3), History(service="web"), seen, None, NOW).state is CooldownState.OVER
+    )

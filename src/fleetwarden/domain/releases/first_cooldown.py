@@ -11,7 +11,8 @@ def first_cooldown(
     block: ScalingBlock, history: History, seen: ObservedService, scaled_at: Micros | None, now: Micros
 ) -> CooldownView:
     """Delay the first scale-down of a workload, which may have loaded for minutes, from the time it became ready."""
-    if scaled_at is not None and scaled_at >= (seen.created_at or 0):
+    was_scaled = scaled_at is not None and scaled_at >= (seen.created_at or 0)
+    if was_scaled or seen.total > block.max:
         return CooldownView(state=CooldownState.OVER)
     return cooldown(min(_first_ready(history, seen) or now, now), now, block.first_down_s)
 

@@ -210,7 +210,10 @@ def _settings(engine: Engine, listed: Sequence[Listed], found: Sequence[Candidat
 
 def _has_container_labels(spec: Json) -> bool:
     names = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Labels") or {}
-    return any(name.startswith((WATCHTOWER, "autoheal", "fleetwarden.follow", labels.HEAL)) for name in names)
+    return any(
+        name.startswith((WATCHTOWER, "autoheal", "fleetwarden.follow", "fleetwarden.autoscale", labels.HEAL))
+        for name in names
+    )
 
 
 def _unchecked(entry: Listed) -> DockerSpec | None:
