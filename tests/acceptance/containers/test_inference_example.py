@@ -41,7 +41,8 @@ def test_the_example_grows_to_three_replicas(world, rig, plane):
     load = (llama.EXAMPLE / "load.sh").read_text()
     rig.docker("run", "-d", "--network", "inference_default", IMAGE, "sh", "-c", load, "load", "http://llama:8080")
     eventually(lambda: replicas(rig, "inference") == 3, plane.text)
-    assert "requests" in rig.shell(["fleetwarden history inference-llama"], world.folder, **world.env)
+    data = world.env["FLEET_DATA_DIR"]
+    assert "Load: requests" in rig.shell(["fleetwarden explain inference-llama"], world.folder, FLEET_DATA_DIR=data)
 
 
 def test_cpu_is_a_percentage_of_the_limit(rig, plane):

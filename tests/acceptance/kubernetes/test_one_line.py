@@ -129,7 +129,7 @@ def test_eighty_namesakes_each_follow_their_own_load_without_an_approval(kube, t
         plane.up()
         for space, name, _ in workloads:
             spec = workload_spec(name, 0)
-            spec["template"]["spec"]["nodeSelector"] = {"pool": "none"}  # one node cannot run all these pods
+            spec["template"]["spec"]["schedulerName"] = "none"  # they keep starting: one node cannot run them all
             space.apply("Deployment", name, {"annotations": {LINE: "0-9 jobs_waiting=100"}}, spec=spec)
 
         def counts():
@@ -139,5 +139,5 @@ def test_eighty_namesakes_each_follow_their_own_load_without_an_approval(kube, t
             }
 
         needs |= {(space.name, name): 1 + turn % 4 for space, name, turn in workloads}  # all namesakes differ
-        until(lambda: counts() == needs, lambda: plane.run("status").out, patience_s=240)
+        until(lambda: counts() == needs, lambda: plane.run("status").out, patience_s=120)
         assert plane.items("/approvals") == []
