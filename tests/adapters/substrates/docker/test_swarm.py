@@ -1,10 +1,15 @@
 """Swarm-specific behaviour on a real one-node Swarm."""
 
+from ipaddress import IPv4Network
+
 import pytest
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker import endpoints
+from fleetwarden.adapters.substrates.docker.observation import routes
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.domain.actions import Kind, Revision, Source
+from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.reconciliation.planner import converge
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.updates.candidates import follower_of
@@ -149,6 +154,20 @@ def test_unschedulable_tasks_and_zero_replicas_are_not_failures(bench, rig):
 )
 def test_an_action_that_cannot_work_writes_nothing(bench, proxy, option, replicas, kind, params, code):
     assert (bench.act(kind, swarm(bench, option, replicas=replicas), **params).code, proxy.writes) == (code, [])
+
+
+@pytest.mark.deep
+def test_a_task_is_asked_for_its_metrics_only_at_its_address_in_an_attached_network(bench, rig, monkeypatch):
+    rig.docker("network", "create", "--driver=overlay", "--subnet=10.77.0.0/24", "metrics")
+    service = swarm(bench, "--network=metrics", "--endpoint-mode=dnsrr")
+    monkeypatch.setattr(routes, "runs_the_plane", lambda _: True)  # the test's proxy makes the engine look remote
+    monkeypatch.setattr(endpoints, "get_page", lambda address, *_: address)
+    first, second = bench.substrate.endpoints([service])["web"]
+    with pytest.raises(Retryable, match="run the plane on an overlay network of the service"):
+        first.get(8080, "/metrics")
+    monkeypatch.setattr(routes, "_attached_networks", lambda _: [IPv4Network("10.77.0.0/24")])
+    addresses = rig.inspect(".NetworkSettings.Networks.metrics.IPAddress", *rig.tasks("web"))
+    assert {each.get(8080, "/metrics") for each in (first, second)} == set(addresses)
 
 
 @pytest.mark.deep

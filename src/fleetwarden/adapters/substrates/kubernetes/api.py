@@ -6,7 +6,7 @@ OutcomeUnknown: a write may have been applied.
 
 import time
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from threading import Lock
 from typing import Any
 
@@ -22,6 +22,7 @@ PAGE_SIZE = 500
 READ_TIMEOUT_S = 8.0
 WRITE_TIMEOUT_S = 15.0
 RETRY_AFTER_MAX_S = 300.0
+ERROR_BYTES_MAX = 2**20
 RETIRE_S = 60.0  # a replaced client stays open until its requests have ended
 _NOT_SENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
 
@@ -143,12 +144,12 @@ class Api:
                 response = client.send(client.build_request(method, path, **options), stream=stream)
                 if response.is_success:
                     return response
-                response.read()
+                body = _beginning_of(response)
             except httpx2.HTTPError as error:
                 failure = Retryable if method == "GET" or isinstance(error, _NOT_SENT) else OutcomeUnknown
                 raise failure(f"no response from the Kubernetes API of context {context.name!r}: {error}") from error
             if retried or response.status_code != 401:
-                raise _error(response, context)
+                raise _error(response, body, context)
 
     def _client(self, context: Context, rejected: httpx2.Client | None) -> httpx2.Client:
         with self._lock:
@@ -171,10 +172,16 @@ class Api:
             self._connection, self._retired = None, []
 
 
-def _error(response: httpx2.Response, context: Context) -> FleetError:
+def _beginning_of(response: httpx2.Response) -> bytes:
+    """Read only as much of an error as a message needs. Through the proxy, its size is up to a pod."""
+    with closing(response):
+        return next(response.iter_bytes(ERROR_BYTES_MAX), b"")
+
+
+def _error(response: httpx2.Response, body: bytes, context: Context) -> FleetError:
     status, message = response.status_code, response.reason_phrase
     with suppress(Retryable):
-        message = decode(response.content, _Status).message[:600]
+        message = decode(body, _Status).message[:600]
     if status == 403 and " cannot " in message:  # admission control also uses 403
         return Refused(message, code="missing_permission", hint="grant it with RBAC; see fleetwarden docs kubernetes")
     if status == 404:
