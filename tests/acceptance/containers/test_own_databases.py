@@ -197,7 +197,7 @@ def test_a_failed_migration_of_a_shared_database_stays_quarantined_after_a_repai
 
 @pytest.mark.deep
 def test_a_database_that_other_hosts_can_reach_is_copied_and_restored_by_a_person(world, shop):
-    shop.up(db={"ports": ["5432"]})
+    shop.up(db={"ports": ["5432"]}, web={"restart": "no"})  # whose crash must not pass for the end of a job
     world.write("policy.yml", json.dumps(SELF_APPROVAL))
     shop.images.push("shop", "latest", "2", f"{MIGRATES}; exit 3")
     check(world)

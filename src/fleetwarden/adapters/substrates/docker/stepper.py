@@ -508,8 +508,9 @@ class _Steps:
         routed = any(label.startswith("traefik.") for label in old.labels)
         hold = others and bool(old.health) and not routed
         had = addresses.before_stop(self._rollout, old.id)
+        has_served = old.serving or labels.replica_name(old.name) in self._rollout.ready_before
         created, changed = recreate.create_replacement(
-            self.operation, old, version, image_id, hold_aliases=hold, had=had
+            self.operation, old, version, image_id, hold_aliases=hold, had=had, has_served=has_served
         )
         self.operation.evidence[DEFINITION] = created.revision.definition
         if self._kind == Kind.ROLLBACK:

@@ -120,11 +120,12 @@ def create_replacement(
     hold_aliases: bool,
     marks: Mapping[str, str] = {},
     had: Mapping[str, str] = {},
+    has_served: bool = False,
 ) -> tuple[Container, list[str]]:
     """Returns the new container, and the settings that follow the new image although they might have been declared.
 
     In a rollback, it gets the configuration of the revision if that is known. `had` is as in `start`.
-    `marks` are further labels.
+    `marks` are further labels. If the old container `has_served`, the new one is known to be no job.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
     source["HostConfig"]["RestartPolicy"] = _declared_policy(operation, source)
@@ -147,7 +148,8 @@ def create_replacement(
         operation.note(
             "its name, hooks, secrets or configs may still differ: restore the file and run docker compose up"
         )
-    if operation.call.request.kind == Kind.DEPLOY and old.serving and not (old.restarts or old.health):
+    restarts = (source["HostConfig"]["RestartPolicy"] or {}).get("Name", "") not in ("", "no")
+    if operation.call.request.kind == Kind.DEPLOY and has_served and not (restarts or old.health):
         body["Labels"].setdefault(labels.JOB, "false")  # or an early crash would make it look like one
     body["Labels"] |= marks
     platform = (platform_in(source) if earlier else pinned_platform(operation, old)) or platform_of(new_image)
