@@ -99,6 +99,7 @@ class Note(Code):
     PLACES_NOT_COMPARED = auto()
     PLACES_CHANGED = auto()
     PLACES_SPARED = auto()
+    PLACES_KEPT = auto()
     FIX_RUNS_ON_ITS_DATA = auto()
     SNAPSHOT_GONE = auto()
     STARTED_AFTER_COPY = auto()

@@ -106,6 +106,10 @@ ENTRIES: Mapping[str, Entry] = {
     Note.PLACES_STAY: Entry("{places} had no copy, since {why}, and stays as the release left it"),
     Note.PLACES_NOT_COMPARED: Entry("{places} had no copy, since {why}, and may have changed"),
     Note.PLACES_CHANGED: Entry("{places} had no copy, and may have changed since the update"),
+    Note.PLACES_KEPT: Entry(
+        "only {places} has changed since the snapshot, so nothing was restored; "
+        "for the earlier files that the snapshot has, see fleetwarden snapshots export"
+    ),
     Note.PLACES_SPARED: Entry(
         "{places} has changed, and was left to its other writers, except for any databases; "
         "the snapshot {source} has the earlier files (see fleetwarden snapshots export)"

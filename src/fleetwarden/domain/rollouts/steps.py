@@ -14,11 +14,12 @@ next one follows. `settling` records the result of each step.
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind
-from fleetwarden.domain.failures import Halted
+from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.protection.record import names_of
 from fleetwarden.domain.releases.revisions import releases_edit
-from fleetwarden.domain.releases.versions import ABORTED, ROLLOUTS, TARGET_CHANGED
+from fleetwarden.domain.releases.versions import ABORTED, COMPARED, ROLLOUTS, TARGET_CHANGED
 from fleetwarden.domain.rollout_state import JobProgress, Order, Replacement, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason
 from fleetwarden.domain.rollouts import data_states, pauses, preparation, relapses, snapshot_steps
@@ -46,7 +47,9 @@ def is_rolling(request: ActionRequest) -> bool:
 
 def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, ...] = ()) -> Rollout:
     """Return the first state of the request's rollout. See `Rollout` for the fields `returns` and `spared`."""
+    kept = request.evidence.facts.get(COMPARED)
     return Rollout(
+        notes=(Note.PLACES_KEPT.of(places=names_of(kept)),) if kept else (),
         kind=request.kind,
         release=request.kind == Kind.DEPLOY or releases_edit(request),
         data=DataState.IN_USE if request.kind == Kind.ROLLBACK else DataState.UNCHANGED,
