@@ -87,10 +87,11 @@ class Oracle:
                 yield Failure.SILENT, place
 
     def _is_last_write_before_restore(self, write):
-        """A server that stops for a restore writes once more to the damaged data. The message must name that copy."""
-        is_of_server = any(write.place == each.name for each in self._layout.servers)
+        """A companion that stops for a restore writes once more to the damaged data. The message names that copy."""
+        layout = self._layout
+        is_of_companion = layout.second == "cron" or any(write.place == each.name for each in layout.servers)
         is_in_named_copy = any(copy in self._account.last_message for copy in self._copies_with(write))
-        return is_of_server and write.follows_release and is_in_named_copy
+        return is_of_companion and write.follows_release and is_in_named_copy
 
     def _neighbours(self):
         projects = self._projects
