@@ -64,13 +64,17 @@ def answers(port):
         return False
 
 
+WITH_POSTGRESQL = pytest.mark.needs("postgresql")  # in CI, the oldest release passes through every migration
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("release", "database"),
     [
         *(pytest.param(each, "sqlite", marks=pytest.mark.deep) for each in EARLIER),  # CI opens their recorded stores
         (LATEST, "sqlite"),
-        *(pytest.param(each, "postgresql", marks=pytest.mark.needs("postgresql")) for each in RELEASES),
+        *(pytest.param(each, "postgresql", marks=WITH_POSTGRESQL) for each in (EARLIER[0], LATEST)),
+        *(pytest.param(each, "postgresql", marks=[WITH_POSTGRESQL, pytest.mark.deep]) for each in EARLIER[1:]),
     ],
 )
 def test_replicas_keep_running_the_outcome_is_settled_and_the_approval_holds(

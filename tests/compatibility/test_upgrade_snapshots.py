@@ -13,7 +13,7 @@ from tests.registries import SERVES
 
 # ruff: noqa: F811 - the fixtures above
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
-WITH_CP = [pytest.param("0f54cea1", marks=pytest.mark.deep), "661da4a9"]  # their copies have the first format
+WITH_CP = [pytest.param(each, marks=pytest.mark.deep) for each in ("0f54cea1", "661da4a9")]  # the first format
 
 
 @pytest.fixture(params=[*WITH_CP, "b954428b"])
