@@ -335,7 +335,7 @@ def test_a_short_disk_holds_an_update_unless_the_folder_is_a_cache_without_a_dat
     code, errors = automatic.run("stage")
     assert (code, "it needs 41 MB" in errors) == (1, True), errors
     automatic.folder["disposable"] = True
-    automatic.write({"index": "SQLite format 3\0".ljust(512)})
+    automatic.write({"index": "SQLite format 3\0"})
     automatic.take_snapshot()
     assert (automatic.report.left_out, automatic.files_in(automatic.snapshot / "1")) == (
         {"/data": "disk_short"},

@@ -25,7 +25,7 @@ IN_USE, UNWRITABLE, UNREADABLE, WRITTEN_BY_OTHER = "in_use", "unwritable", "unre
 WITHOUT_PROTECTION = (IN_USE, UNWRITABLE, UNREADABLE)
 _IN_MEMORY = ("tmpfs", "ramfs")
 _OF_KERNEL = ("proc", "sysfs", "devtmpfs", "devpts", "cgroup", "cgroup2", "debugfs", "securityfs", "mqueue", "bpf")
-_SQLITE_HEADER, _SQLITE_PAGE_MIN = b"SQLite format 3\0", 512
+_SQLITE_HEADER = b"SQLite format 3\0"
 
 
 def free_kb(path: str) -> int:
@@ -86,8 +86,12 @@ class Survey:
         """Find SQLite files of any name, in the folders where a restore or a short disk singles databases out."""
         depth, known = len(self._top) + 1 if self._top else 0, Scope(dict.fromkeys(self.databases, False))
         for path, entry, status in self.folder.entries() if self.folder.shared or self.is_disposable else ():
-            has_pages = stat.S_ISREG(status.st_mode) and status.st_size and not status.st_size % _SQLITE_PAGE_MIN
-            if has_pages and known.includes(path) and self._foreign.includes(path) and _is_sqlite(entry):
+            if (
+                stat.S_ISREG(status.st_mode)
+                and known.includes(path)
+                and self._foreign.includes(path)
+                and _is_sqlite(entry)
+            ):
                 self.databases[path] = status.st_blocks // 2
                 self.sizes[joined(self._top, path[depth:].partition("/")[0])] -= status.st_blocks // 2
 
