@@ -156,6 +156,8 @@ class Site:
         writes, web = self.writes[layout.seed], f"{projects.own}-web-1"
         for mount in layout.mounts:
             root = self._locate(layout, mount.path, web, mount.path, "inner" * (mount.kind == "subpath"))
+            if mount.kind == "anonymous" and layout.second:  # that service has a volume of its own
+                self._locate(layout, mount.path, f"{projects.own}-{layout.second}-1", mount.path)
             header = "" if mount.file == PLAIN_FILE else SQLITE_HEADER
             if mount.kind == "file":
                 writes.append(write(mount.path, root, header)._replace(file=mount.file))
@@ -179,8 +181,8 @@ class Site:
         [source] = (
             each["Source"] for each in self.first_containers[container]["Mounts"] if each["Destination"] == path
         )
-        self._places[layout.seed][place] = self._seen(source) / subpath
-        return self._places[layout.seed][place]
+        self._places[layout.seed].setdefault(place, []).append(root := self._seen(source) / subpath)
+        return root
 
     # Observing
 
@@ -198,7 +200,7 @@ class Site:
         """All that a place contains now."""
         if place == OWN_FILES:
             return self.rig.script("run", "sh", "-c", f"docker exec v{seed}-web-1 cat {OWN_FILE} || true")
-        return _content_of(self._places[seed][place])
+        return "\n".join(map(_content_of, self._places[seed][place]))
 
     def content_of_copy(self, copy_id):
         return _content_of(self._seen(f"{self._volumes}/fleetwarden-snapshots/_data/{copy_id}"))
