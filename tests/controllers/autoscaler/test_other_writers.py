@@ -8,6 +8,7 @@ import pytest
 from fleetwarden.app.autoscaling.status import ScalingViews
 from fleetwarden.controllers.admission.drift import DriftDetector
 from fleetwarden.controllers.autoscaler.controller import CADENCE
+from fleetwarden.controllers.state.intents import reject
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Fenced, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, ObservedService, ScalingError, ServiceStatus
@@ -184,3 +185,14 @@ def test_the_count_of_a_recreated_autoscaled_workload_is_no_drift(timed: Bench) 
     detector = DriftDetector(timed.store, hold_s=600)
     timed.store.transact("judge", lambda tx: detector.judge(tx, files, {"web": seen}))
     assert timed.store.read(lambda tx: (list(tx.foreign.standing()), tx.baselines.of("web").replicas)) == ([], 1)
+
+
+def test_status_names_why_the_count_that_the_autoscaler_asked_for_was_rejected(timed):
+    world = Scaling(timed)
+    world.load(45)
+    world.tick()
+    [accepted] = world.intents()
+    row = timed.store.transact("reject", lambda tx: reject(tx, accepted, "replicas cannot share its port"))
+    item, service = {"reason_code": "follows_load"}, timed.configuration.current().fleet.services["web"]
+    ScalingViews(on=True).add(item, service, {"web": stored(timed)}, row)
+    assert item["reason"] == "I-1 was rejected: replicas cannot share its port"
