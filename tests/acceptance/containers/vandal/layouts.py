@@ -1,6 +1,7 @@
 """Seeded layouts: where an application keeps its data, and who else can reach that data."""
 
 import random
+from collections import defaultdict
 from dataclasses import dataclass
 from enum import StrEnum, auto
 
@@ -162,7 +163,10 @@ def _pick(draw, weights):
 
 
 def batches(text):
-    """Divide a range of seeds such as `0-199`, or one seed, by host."""
+    """Divide a range of seeds such as `0-199` by host. In a list such as `7,15`, hosts of one kind are one host."""
     first, _, last = text.partition("-")
-    seeds = range(int(first), int(last or first) + 1)
-    return [[seed for seed in seeds if seed // BATCH == host] for host in sorted({seed // BATCH for seed in seeds})]
+    seeds = range(int(first), int(last) + 1) if last else [int(each) for each in text.split(",")]
+    by_host = defaultdict(list)
+    for seed in seeds:
+        by_host[seed // BATCH if last else layout_of(seed).host].append(seed)
+    return list(by_host.values())

@@ -619,6 +619,8 @@ class _Steps:
                 self.operation.note(_WAS_KILLED)
                 self.operation.evidence[UNSAVED] = True
             if old is not None and self._kind in ROLLOUTS and saved_files.applies(self._call.service):
+                if self._kind == Kind.ROLLBACK:
+                    self.operation.note(saved_files.unreturned(self.operation))
                 self._save_files(old, new)
             self._endpoint.state.update(new.id, committed=True, port_wait=None)
             recreate.complete(self.operation, new, old)

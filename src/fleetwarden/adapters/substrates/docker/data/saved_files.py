@@ -9,6 +9,7 @@ import math
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
@@ -74,7 +75,8 @@ def save(operation: Operation, old: Container, new: Container) -> str:
     snapshot = digest([operation.call.key, old.id])[-10:]
     size_kb = _store(operation, old, snapshot, paths)
     missing, changed = _compared(engine, old, new, paths)
-    facts = {"complete": True, "size_kb": size_kb, "unrestored": bool(missing or changed)}
+    unreturned_files = (*missing, *changed)[:NAMED_MAX]
+    facts = {"complete": True, "size_kb": size_kb, "unrestored": bool(unreturned_files), "unreturned": unreturned_files}
     operation.endpoint.state.record_copy(operation.spec.selector, snapshot, **facts)
     _remove_older(operation)
     if not (missing or changed):
@@ -83,6 +85,17 @@ def save(operation: Operation, old: Container, new: Container) -> str:
     findings = {"lacks": missing, "has other content in": changed}
     found = " and ".join(f"{verb} {listed(each[:NAMED_MAX], len(each))}" for verb, each in findings.items() if each)
     return f"the new container {found}, which the old one had outside its volumes (to return them: {command})"
+
+
+def unreturned(operation: Operation) -> str:
+    """Return a note on the latest saved files that no container has had since, or ""."""
+    spec, name = operation.spec, operation.call.service.name
+    with suppress(EngineError):  # the copy stays, and `snapshots list` shows it
+        for snapshot in volumes.snapshots(operation.engine, spec):
+            if files := operation.endpoint.state.copy_facts(spec.selector, snapshot.id).unreturned:
+                what = f"files that an earlier container had outside its volumes, such as {listed(files)}"
+                return f"it has not put back {what} (see fleetwarden snapshots export {name} {snapshot.id})"
+    return ""
 
 
 def _compared(engine: Engine, old: Container, new: Container, paths: Sequence[str]) -> tuple[list[str], list[str]]:

@@ -135,6 +135,7 @@ class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     complete: bool = True
     size_kb: int | None = None
     unrestored: bool = False  # the service may lack its content, as after a restore from it that has not succeeded
+    unreturned: tuple[str, ...] = ()  # the first of its files from outside the volumes that the next container lacked
     spared: bool = False  # its service's latest deploy has found it among `Rollout.spared`
     left_out: Mapping[str, str] = {}  # see `Snapshot`, also for the next
     failure: str = ""
