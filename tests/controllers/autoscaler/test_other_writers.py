@@ -188,11 +188,11 @@ def test_the_count_of_a_recreated_autoscaled_workload_is_no_drift(timed: Bench) 
 
 
 def test_status_names_why_the_count_that_the_autoscaler_asked_for_was_rejected(timed):
-    world = Scaling(timed)
+    world = Scaling(timed, service := scaled())
     world.load(45)
     world.tick()
     [accepted] = world.intents()
     row = timed.store.transact("reject", lambda tx: reject(tx, accepted, "replicas cannot share its port"))
-    item, service = {"reason_code": "follows_load"}, timed.configuration.current().fleet.services["web"]
+    item = {"reason_code": "follows_load"}
     ScalingViews(on=True).add(item, service, {"web": stored(timed)}, row)
     assert item["reason"] == "I-1 was rejected: replicas cannot share its port"
