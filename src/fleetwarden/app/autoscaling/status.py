@@ -80,7 +80,7 @@ class ScalingViews:
         if item["reason_code"] in _AT_REST:
             item["reason"], item["reason_code"] = scaling["reason"], scaling["code"]
             item["retry_at"] = scaling["until"]
-            if intent is not None and intent.state is IntentState.REJECTED and scaling["intent"] == intent.id:
+            if intent is not None and intent.state is IntentState.REJECTED and scaling["code"] == "intent_accepted":
                 item["reason"] = f"{intent.id} was rejected: {intent.note}"
             if scaling["code"] in _CHANGES_NOTHING and (pending := _pending_count(item)):
                 item["reason"], item["reason_code"] = pending, "waiting_for_approval"
