@@ -101,7 +101,7 @@ def test_an_invalid_file_is_reported_with_its_line(folder: Path, text: str, word
 
 
 def test_signals_of_the_folder_are_read_and_may_be_absent(folder: Path) -> None:
-    assert {each.source for each in declared_signals(folder, "").definitions.values()} == {"local"}
+    assert {each.source for each in declared_signals(folder, "").definitions.values()} == {"local", "replicas"}
     (folder / "signals.yml").write_text(
         "version: 1\nsignals:\n  q: {kind: queue, query: jobs, by: service, unit: items, aggregation: fleet_total}\n"
     )
