@@ -72,7 +72,8 @@ def test_in_the_middle_of_a_copy_the_update_ends_with_a_whole_snapshot(world, ri
     shop.assert_serves_every_row()
 
 
-@pytest.mark.parametrize("signal", [pytest.param(GOES_ON, marks=pytest.mark.deep), KILLED])
+@pytest.mark.deep
+@pytest.mark.parametrize("signal", [GOES_ON, KILLED])
 def test_in_the_middle_of_a_restore_nothing_starts_until_the_data_is_back(world, rig, shop, tmp_path_factory, signal):
     upgrade = with_held_copier(world, tmp_path_factory, task="restore", method="Restore._restore_file")
     shop.up(mounts=["/files"])

@@ -63,6 +63,7 @@ def test_its_failing_update_is_rolled_back_with_the_data(world, rig, notes, upgr
     assert (notes.on_data(FILES), notes.running()) == (before, {"shop-web-1": "1"})
 
 
+@pytest.mark.deep
 @with_subpaths
 @pytest.mark.parametrize("release", ["0f54cea1"])
 def test_its_snapshot_of_two_subpaths_restores_the_one_that_it_holds_and_names_the_other(world, rig, notes, upgrade):

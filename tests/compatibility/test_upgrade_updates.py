@@ -29,6 +29,7 @@ def upgrade(request, world, tmp_path_factory):
     return upgrade_from(request.param, world, tmp_path_factory)
 
 
+@pytest.mark.deep
 def test_a_skip_and_a_pause_still_hold_their_updates(world, rig, registry, tmp_path, upgrade):
     def versions():
         return [rig.version(f"{project}-web-1") for project in ("skips", "pauses")]

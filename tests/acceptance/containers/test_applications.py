@@ -112,8 +112,9 @@ def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_or
     assert sorted(rig.names()) == [f"shop-{name}-1" for name in ("db", "migrate", "web", "worker")]
 
 
-@pytest.mark.parametrize("by_hand", [False, pytest.param(True, marks=pytest.mark.deep)])
-@pytest.mark.parametrize("own_image", [False, pytest.param(True, marks=pytest.mark.deep)])
+@pytest.mark.deep
+@pytest.mark.parametrize("by_hand", [False, True])
+@pytest.mark.parametrize("own_image", [False, True])
 def test_compose_runs_no_job_of_a_release_that_was_taken_back(world, rig, shop, by_hand, own_image):
     command = ["sh", "-c", f"test $VERSION != crashes || exit 3; {SERVES}".replace("$", "$$")]
     shop.up(command=command, edit=shop.separate_job if own_image else dict)
@@ -312,6 +313,7 @@ def test_a_failed_job_leaves_the_old_version_serving_and_the_next_image_arrives(
     assert "migrate 1" not in shop.log()
 
 
+@pytest.mark.deep
 def test_a_failed_job_is_not_called_undone_if_a_neighbour_writes_to_its_volume(world, shop):
     shop.up()
     manage(world, hooks=True)

@@ -61,7 +61,8 @@ def test_a_failed_backup_holds_the_update_with_its_output_until_a_check_finds_it
     assert (rig.version("shop-web-1"), in_db(rig, "cat /data/backup")) == ("2", ["1"])
 
 
-@pytest.mark.parametrize("delay_s", [0, pytest.param(2, marks=pytest.mark.deep)])
+@pytest.mark.deep
+@pytest.mark.parametrize("delay_s", [0, 2])
 def test_a_failed_pre_stop_hook_holds_the_update_before_the_stop(world, rig, shop, delay_s):
     images = shop(pre_stop=f"sleep {delay_s}; test -e /data/space")
     manage(world)

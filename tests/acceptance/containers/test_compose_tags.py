@@ -107,6 +107,7 @@ def photos(rig, registry, folder):
     return compose_up
 
 
+@pytest.mark.deep
 def test_a_shared_variable_is_written_and_an_unwritable_one_holds_the_update(world, rig, registry, tmp_path):
     compose_up = photos(rig, registry, tmp_path)
     (tmp_path / ".env").chmod(0o444)

@@ -168,6 +168,7 @@ def test_a_migration_that_compose_down_has_interrupted_keeps_its_copy_and_holds_
     assert exported(world, copy["id"], "/data/db/rows") == {"data/db/rows": "1\n2\n3\n"}
 
 
+@pytest.mark.deep
 def test_a_damaged_copy_is_refused_before_anything_stops(world, rig, notes):
     notes.up(None)
     notes.push(SERVES)
@@ -214,7 +215,8 @@ def test_files_outside_the_volumes_are_saved_and_named(world, rig, notes):
     assert "lacks /app/uploads/list.json and has other content in /app/key, which" in str(world.ask("/actions"))
 
 
-@pytest.mark.parametrize("worker", [pytest.param(False, marks=pytest.mark.deep), True])
+@pytest.mark.deep
+@pytest.mark.parametrize("worker", [False, True])
 def test_an_incident_after_the_watch_offers_the_way_back_with_the_data(world, rig, notes, worker):
     before = notes.up(None, worker=worker)
     world.write("policy.yml", json.dumps(SELF_APPROVAL))
@@ -230,6 +232,7 @@ def test_an_incident_after_the_watch_offers_the_way_back_with_the_data(world, ri
     assert (notes.on_data(FILES), set(notes.running().values())) == (before, {"1"})
 
 
+@pytest.mark.deep
 def test_a_server_under_a_shell_without_exec_gets_the_stop_signal(rig, notes):
     server = "trap 'echo saved >/data/saved; exit 0' TERM; sleep 999 & wait"
     notes.up(None, command=f'echo 1 >/tmp/index.html; httpd -p 8080 -h /tmp; sh -c "{server}"; echo ended', grace=None)

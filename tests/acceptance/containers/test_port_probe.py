@@ -59,9 +59,10 @@ def image_of(rig, command):
     return rig.build("localhost/faulty:2", f"CMD {json.dumps(['sh', '-c', command])}")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "command",
-    [pytest.param("", marks=pytest.mark.deep), f"sleep 3; httpd -p 9090 -h /bin; {IDLES}"],
+    ["", f"sleep 3; httpd -p 9090 -h /bin; {IDLES}"],
     ids=["same", "late and moved"],
 )
 def test_a_release_that_serves_passes(rig, deploy, command):

@@ -151,6 +151,7 @@ def test_no_writer_starts_during_a_restore_while_no_plane_runs(world, rig, notes
     assert "locked-by" not in rig.docker("inspect", "--format={{json .NetworkSettings.Networks}}", *names)
 
 
+@pytest.mark.deep
 def test_a_stalled_restore_says_what_state_the_data_is_in_and_accept_resolves_nothing(world, rig, notes, tmp_path):
     with mounted_on_the_host(rig, tmp_path / "files", "size=8m"):
         notes.up(["/files/db"], mounts=[f"{tmp_path}/files:/files"])

@@ -33,6 +33,7 @@ def open_incidents(plane):
     return plane.items("/incidents?state=open")
 
 
+@pytest.mark.deep
 def test_old_code_starts_on_a_migrated_volume_only_after_approval_and_without_an_all_clear(
     plane, kube, webhook, tmp_path
 ):

@@ -15,7 +15,7 @@ from tests.docker_rig import not_on_podman
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), not_on_podman("has another rig")]
 CHOSEN = os.environ.get("FLEETWARDEN_VANDAL_SEEDS")
-IN_CI, IN_DEEP_TIER = "10-14", "100-299"
+IN_CI, IN_DEEP_TIER = "10-12", "100-299"
 SETTINGS = {
     "FLEET_AUTO": "heal,update",
     "FLEET_HTTP_PORT": "0",
