@@ -98,6 +98,7 @@ def shop(world, rig, registry, tmp_path):  # noqa: F811
     return Shop(world, rig, registry, tmp_path / "compose.yml")
 
 
+@pytest.mark.deep
 def test_one_approval_runs_a_pruned_job_once_and_then_updates_every_member_in_order(world, rig, shop):
     shop.up(jobs="ask")
     rig.docker("container", "prune", "--force")

@@ -44,6 +44,7 @@ def in_db(rig, script):
     return rig.docker("exec", "shop-db-1", "sh", "-c", script).split()
 
 
+@pytest.mark.deep
 def test_a_failed_backup_holds_the_update_with_its_output_until_a_check_finds_it_working(world, rig, shop):
     failure = "true --password Zq7xK9Vd2; echo no space for $$DB_PASSWORD or Zq7xK9Vd2; exit 3"
     script = f"test -e /data/space || {{ {failure}; }}; cat /tmp/index.html >/data/backup"

@@ -194,6 +194,7 @@ def test_docker_autoheal_goes_first_until_it_is_stopped(world, rig):
     await_restart(world, name)
 
 
+@pytest.mark.deep
 def test_an_adopted_stop_lasts_until_a_start_by_hand_after_which_the_container_is_healed(world, rig):
     project, [name] = rig.compose(replicas=1, stop_grace_period="1s")
     manage(world, project)

@@ -14,6 +14,7 @@ __all__ = ["registry"]
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry")]
 
 
+@pytest.mark.deep
 def test_a_tag_that_is_pinned_only_in_the_file_holds_the_update(world, rig, registry, tmp_path):
     registry.push("shop", "latest", "1")
     compose(rig, tmp_path, f"{registry.shop}:latest")

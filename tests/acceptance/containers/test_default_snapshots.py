@@ -95,6 +95,7 @@ def test_a_release_that_has_listened_keeps_its_writes_until_a_person_decides(wor
     assert notes.on_data("cat /data/1/row", notes.copies()[0]["volume"]) == "acknowledged"
 
 
+@pytest.mark.deep
 def test_a_release_that_has_served_and_changed_nothing_goes_back_unasked(world, rig, notes):
     before = notes.up(None)
     notes.push(f"test ! -e /tmp/fault || exit 3; {SERVES}")

@@ -123,6 +123,7 @@ def test_a_release_with_data_that_never_listens_stalls_after_its_allowance_and_s
     wait_for(lambda: "does not listen" in str(world.ask("/journal?kind=notice")), lambda: world.run("status").out)
 
 
+@pytest.mark.deep
 def test_the_watch_of_a_worker_with_data_does_not_wait_for_a_port(world, rig):
     rig.docker("run", "--detach", "--name=worker", "--volume=data:/data", image_of(rig, IDLES))
     entry = {"name": "worker", "docker": {"container": "worker"}, "watch": {"window_s": 4, "poll_s": 1, "grace_s": 1}}

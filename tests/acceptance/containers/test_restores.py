@@ -64,6 +64,7 @@ def hold_of(world, rig, notes):
     return str(world.ask("/updates"))
 
 
+@pytest.mark.deep
 def test_a_restore_keeps_the_mounts_of_a_reader_and_of_the_host(world, rig, notes, tmp_path):
     (files := tmp_path / "files/uploads").mkdir(parents=True)
     (files.parent / "themes").mkdir()

@@ -58,6 +58,7 @@ def test_the_leader_proposes_and_the_plane_of_the_host_executes(make_hosts: Make
     assert [plane.ends(signal.SIGTERM) for plane in (second, first)] == [0, 0]
 
 
+@pytest.mark.deep
 def test_a_killed_leader_is_replaced_and_its_processes_are_adopted_on_restart(make_hosts: MakeHosts) -> None:
     hosts = make_hosts(interval_s=60.0)  # leases must not live as long as two intervals
     hosts.both_up()
