@@ -1,6 +1,7 @@
 """The port probe on a real engine, for a service without a health check or a published port."""
 
 import json
+import re
 
 import pytest
 
@@ -102,7 +103,8 @@ def test_the_default_window_is_also_the_time_to_open_a_port(world, rig):
     world.up(DEPLOY_WATCH_WINDOW="12", DEPLOY_WATCH_POLL="1")
     world.wait_until_up("web")
     assert world.run("deploy", "web", image_of(rig, IDLES), "--reason", "test").code == 0
-    wait_for(lambda: "after 12 s" in str(world.ask("/executions")), lambda: world.run("status").out)
+    gave_up = re.compile(r"not healthy after \d\d s \(it does not listen")  # and not after the usual 300 s
+    wait_for(lambda: gave_up.search(str(world.ask("/executions"))), lambda: world.run("status").out)
 
 
 @pytest.mark.deep

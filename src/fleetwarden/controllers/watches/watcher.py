@@ -356,7 +356,7 @@ class _Batch:
         after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
         after = self._outlasting_doubt(watch, after, service)
         after = self._outlasting_rollout(after, service, interrupted=interrupted)
-        awaits_probe = after.changes_version and after.findings.no_health_check and service and not is_answered
+        awaits_probe = after.changes_version and service and not is_answered
         if awaits_probe and self._now >= after.deadline:
             after = msgspec.structs.replace(after, deadline=self._now + PORT_PROBE_POLL)
         ends = ends or verdict(after, self._now, checks)
