@@ -50,6 +50,8 @@ def stage(job: Job) -> None:
     folders, copy = _folders(job), Copy(job["target"])
     copy.clear()
     _remove_orphans(job["known"])
+    if (earlier := _earlier(job)) is not None and job.get("holds_room"):  # this release takes over from that one
+        _free_room(earlier)
     surveys = _select(job, folders)
     left_out = {each.folder.number: each.left_out for each in surveys}
     for survey in surveys:
