@@ -176,7 +176,7 @@ def test_an_old_version_that_no_longer_listens_is_not_called_up(world, rig, shop
     old = f"{SQL} 'create table if not exists notes(text int)'; {waits}"
     shop.up(mounts=["/files"], old=old, **SHARED["a setting"][0])
     shop.update_after_question(f"{MIGRATES}; exit 3")
-    wait_for(lambda: "2 failed, 0 of 1 ready" in world.run("status").out, lambda: world.run("status").out)
+    wait_for(lambda: "may have changed, 0 of 1 ready" in world.run("status").out, lambda: world.run("status").out)
     assert [each["resolved_at"] for each in world.ask("/incidents")["items"]] == [None]
     shop.sql("alter table notes rename body to text")
     world.wait_until_up("shop-web")

@@ -158,11 +158,15 @@ def test_a_stalled_restore_says_what_state_the_data_is_in_and_accept_resolves_no
         notes.up(["/files/db"], mounts=[f"{tmp_path}/files:/files"])
         rig.docker("exec", "shop-web-1", "sh", "-c", "mkdir /files/db; head -c 3m /dev/urandom >/files/db/rows")
         notes.push("rm /files/db/rows; cat /dev/zero >>/files/filler; exit 3")
-        [incident] = wait_for(lambda: stalled_incidents(world), lambda: str(world.ask("/actions")))
+        wait_for(lambda: stalled_incidents(world), lambda: str(world.ask("/actions")))
         source = notes.copies()[-1]["id"]
         facts = ("No space left", "may be empty or half restored", source)
-        for text in (json.dumps(incident), " ".join(world.run("rollout", "status", "shop-web").out.split())):
-            assert [each for each in facts if each not in text] == [], text
+
+        def await_facts(read):  # the engine may not have a copier's last line at the moment of its exit
+            wait_for(lambda: all(map(read().__contains__, facts)), read)
+
+        await_facts(lambda: json.dumps(stalled_incidents(world)))
+        await_facts(lambda: " ".join(world.run("rollout", "status", "shop-web").out.split()))
         accepted = world.run("rollout", "accept", "shop-web").out
         assert [each for each in facts[1:] if each not in " ".join(accepted.split())] == [], accepted
         assert notes.ended("deploy") == ["failed"]
