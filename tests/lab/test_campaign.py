@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -108,3 +109,14 @@ def test_the_audit_catches_a_planted_fault(tmp_path, monkeypatch, plant, check):
     result = evidence.describe(runner.run(tmp_path, 100, 0, lambda *_: None))
     assert result.level == "FAILED"
     assert result.campaign.audit.examples[check]
+
+
+def test_a_simulated_million_earns_no_higher_level_and_stored_evidence_stays_readable(tmp_path):
+    stored, _ = evidence.verify(Path(__file__).parents[1] / "compatibility/76ec8d0f-formats/campaign.json", None)
+    million = evidence.describe(msgspec.structs.replace(stored.campaign, services=1_000_000))
+    assert million.level == "LAB-PROVEN"
+    claimed = msgspec.structs.replace(million, level="1M-CERTIFIED")
+    (tmp_path / "old.json").write_text(json.dumps(evidence.sign(claimed, Ed25519PrivateKey.generate())))
+    done = command(tmp_path, "verify", "old.json")
+    assert done.returncode == 0
+    assert "LAB-PROVEN on a simulated substrate: 1,000,000 services" in done.stdout

@@ -19,7 +19,6 @@ from fleetwarden.domain.identifiers import canonical_json, rfc3339
 from fleetwarden.lab.campaign.runner import Campaign
 
 FORMAT = 1
-CERTIFIED_SERVICES = 1_000_000
 SCOPE = (
     "The substrate, the signals and the clock are simulated, and the registry is generated in memory. "
     "The controllers, the policy gate, the SQLite store and the ledger are real. This is no evidence of production use."
@@ -27,7 +26,7 @@ SCOPE = (
 
 
 class Evidence(msgspec.Struct, frozen=True, kw_only=True):
-    """The signed statement. `level` is FAILED, LAB-PROVEN or, from a million services, 1M-CERTIFIED."""
+    """The signed statement. `level` is FAILED or LAB-PROVEN, since a simulation of any size certifies nothing."""
 
     format: int
     substrate: str
@@ -43,7 +42,6 @@ class Evidence(msgspec.Struct, frozen=True, kw_only=True):
 
 def describe(campaign: Campaign) -> Evidence:
     """Add the circumstances to the results of a campaign that has just run."""
-    level = "1M-CERTIFIED" if campaign.services >= CERTIFIED_SERVICES else "LAB-PROVEN"
     package, source = Path(fleetwarden.__file__).parent, hashlib.sha256()
     for file in sorted(package.rglob("*.py")):
         source.update(f"{file.relative_to(package)}\0".encode() + hashlib.sha256(file.read_bytes()).digest())
@@ -51,7 +49,7 @@ def describe(campaign: Campaign) -> Evidence:
         format=FORMAT,
         substrate="simulated",
         scope=SCOPE,
-        level=level if campaign.audit.passed else "FAILED",
+        level="LAB-PROVEN" if campaign.audit.passed else "FAILED",
         finished_at=rfc3339(system_clock().now()),
         version=fleetwarden.__version__,
         source_digest=f"sha256:{source.hexdigest()}",

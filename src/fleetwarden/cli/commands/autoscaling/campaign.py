@@ -104,8 +104,9 @@ def _report(call: Call, result: Evidence, signer: str, signature: str) -> None:
             examples = "; ".join(audit.examples.get(check, ()))
             line = f"× {check}: {count} violations, such as {examples}" if count else f"✓ {check}"
             call.screen.line(clean(line), indent=2, tone="bad" if count else "")
+        level = "LAB-PROVEN" if audit.passed else "FAILED"  # a stored file may claim more than a simulation shows
         summary = (
-            f"{result.level} on a simulated substrate: {result.campaign.services:,} services, "
+            f"{level} on a simulated substrate: {result.campaign.services:,} services, "
             f"{sum(audit.calls.values()):,} actions, peak memory {result.campaign.peak_memory_mb:,} MB"
         )
         call.screen.line(clean(summary), indent=2, tone="good" if audit.passed else "bad")
