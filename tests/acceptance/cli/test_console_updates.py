@@ -67,7 +67,7 @@ def test_cards_and_banners_that_come_and_go_move_no_button(fleet):
         expect(page.locator("[data-changed]")).to_have_count(0)
         check_layout(page, "approvals-updated", audit=False)
         page.get_by_role("button", name="Approve selected").click()
-        expect(page.locator("#flash")).to_contain_text("api: the restart was approved")
+        expect(page.locator("#progress")).to_contain_text("Restart api: approved")
         assert [each.id for each in fleet.pending()] == ["A-3"]
 
 
@@ -155,3 +155,36 @@ def test_a_dialog_keeps_what_was_typed_if_the_plane_does_not_answer(fleet):
         page.locator("#sheet-confirm").click()
         expect(page.locator("#sheet-unanswered")).to_contain_text("did not answer")
         expect(reason).to_have_value("its cache is stale")
+
+
+def test_select_all_leaves_out_a_request_that_arrived_after_the_page_was_loaded(fleet):
+    fleet.policy(restart="approval_required", stop="approval_required")
+    fleet.start(web={}, api={}, billing={})
+    request(fleet, "restart", "web")
+    request(fleet, "restart", "api")
+    with console(fleet, "/approvals") as page:
+        reject(fleet, "A-1")
+        request(fleet, "stop", "billing")
+        page.get_by_label("Select 1 of 2").check()
+        page.get_by_role("button", name="Approve selected").click()
+        expect(page.locator("#progress")).to_contain_text("Restart api: approved")
+        assert [each.request.target for each in fleet.pending()] == ["billing"]
+
+
+def test_a_second_tap_on_unfreeze_leaves_a_colleagues_freeze(fleet):
+    fleet.policy()
+    fleet.start(web={})
+    with console(fleet, "/freezes", **PHONE) as page:
+        page.get_by_role("button", name="Freeze", exact=True).tap()
+        own = page.get_by_role("button", name="Unfreeze: the fleet")
+        own.wait_for()
+        fleet.plane.administration.freeze(local_admin(), reason="", for_s=None, scope="service", value="web")
+        expect(page.locator("#F-2")).to_be_visible()
+        own.scroll_into_view_if_needed()
+        place = own.bounding_box()
+        own.tap()
+        expect(page.locator("#flash")).to_contain_text("The freeze was lifted")
+        page.touchscreen.tap(place["x"] + place["width"] / 2, place["y"] + place["height"] / 2)
+        expect(page.locator("#F-2 .confirm")).to_be_visible()
+        expect(page.locator("#F-2 .confirm")).to_contain_text(f"This ends {local_admin().person}'s freeze")
+        check_layout(page, "unfreeze-other", audit=False)

@@ -27,6 +27,7 @@ from fleetwarden.domain.policy.commands import (
 from fleetwarden.domain.policy.external import kind_problem
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.domain.reconciliation.recovery import after_horizon
+from fleetwarden.domain.sentences import listed
 from fleetwarden.ports.stores import Freeze, Page, Store, Tx
 
 FOR_MAX_S = 366 * 86_400
@@ -130,6 +131,8 @@ class FreezeOperations:
             for freeze in chosen:
                 tx.freezes.lift(freeze.seq, caller.person)
             ids = ", ".join(show_id("F", freeze.seq) for freeze in chosen)
+            others = sorted({freeze.owner for freeze in chosen} - {caller.person})
+            whose = f", set by {listed(others)}" if others else ""
             description = (
                 f"the freeze of {freezes.describe_freeze(scope, value)} ({ids})"
                 if scope
@@ -140,7 +143,7 @@ class FreezeOperations:
                 actor=caller.person,
                 subject=value,
                 severity="warning",
-                summary=f"{caller.person} lifted {description}" + (f": {reason}" if reason else ""),
+                summary=f"{caller.person} lifted {description}{whose}" + (f": {reason}" if reason else ""),
             )
             return _frozen(tx, file, "all", "")
 

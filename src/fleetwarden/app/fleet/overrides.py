@@ -20,7 +20,7 @@ from fleetwarden.controllers.state.handovers import with_handovers
 from fleetwarden.controllers.state.overrides import note_override
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.judgement import is_stopped_by_hand
-from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound, Refused
+from fleetwarden.domain.errors import Conflict, FleetError, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339
 from fleetwarden.domain.policy.authors import goals_of, override_goals
@@ -177,8 +177,11 @@ class OverrideOperations:
                 hint="request fewer, or raise its unit.max_units (by default scaling.max) in the registry",
             )
 
-    def clear_override(self, caller: Caller, name: str, *, reason: str) -> responses.ServiceOverride:
-        """Clear a service's override, restoring its declared state. Raises Forbidden or NotFound."""
+    def clear_override(self, caller: Caller, name: str, *, reason: str, only: str = "") -> responses.ServiceOverride:
+        """Clear a service's override, restoring its declared state.
+
+        Raises Forbidden, NotFound, or Conflict if `only` is the id of another override than the active one.
+        """
         self._require(caller, name)
         _refuse_long(reason)
 
@@ -186,6 +189,8 @@ class OverrideOperations:
             known = [override for override in tx.service_overrides.standing() if override.service == name]
             if not known:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
+            if only not in ("", known[0].id):
+                raise Conflict(f"Nothing was done: {known[0].by} has set another override of {name} since")
             with self._commands.authoring(tx, caller, name):
                 ended = tx.service_overrides.end(known[0].seq, how="cleared", by=caller.person)
                 return_to_count(tx, ended)

@@ -3,7 +3,7 @@
 Each is one transaction under the admission lock, with a journal entry that records who and why.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import Protocol
 
 from fleetwarden.app.auth.commands import CommandGate
@@ -77,18 +77,26 @@ class UpdateChoices:
 
         return self._run(caller, name, reason, change)
 
-    def unhold(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
-        """Lift every hold of the service. Its quarantines are cleared first, in a transaction of their own."""
+    def unhold(
+        self, caller: Caller, name: str, *, reason: str = "", only: Container[str] | None = None
+    ) -> responses.Chosen:
+        """Lift every hold of the service, or `only` those with the given causes.
+
+        Its quarantines are cleared first, in a transaction of their own.
+        """
         self._require(caller, name)
-        if quarantined := self._store.read(lambda tx: tx.quarantines.standing([name])):
+        causes = tuple(HoldCause) if only is None else only
+        quarantines = self._store.read(lambda tx: tx.quarantines.standing([name]))
+        if quarantined := [each for each in map(update_holds.hold_of_quarantine, quarantines) if each.cause in causes]:
             self._quarantines.clear(caller, name, reason=reason.strip() or "its holds were lifted")
 
         def change(tx: Tx) -> str:
-            holds = [*tx.updates.holds(name), *map(update_holds.hold_of_quarantine, quarantined)]
+            holds = [*(each for each in tx.updates.holds(name) if each.cause in causes), *quarantined]
             if not holds:
                 raise NotFound(f"{name} has no holds", hint="to see what its update waits for: fleetwarden updates")
             _lift(tx, caller, name, holds)
-            return f"The holds of {name} are lifted"
+            is_paused = any(each.cause is HoldCause.PAUSED for each in tx.updates.holds(name))
+            return f"The holds of {name} are lifted" + ", and its updates stay paused" * is_paused
 
         return self._run(caller, name, reason, change)
 

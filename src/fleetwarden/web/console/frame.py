@@ -65,7 +65,7 @@ def _frame(visit: Visit, values: Values) -> Values:
     if record := visit.text(FOLLOW):
         with suppress(NotFound, Misconfigured):
             followed = progress.followed(visit, record)
-    scopes = [holds.scope_of(each) for each in status["freezes"]]
+    scopes = list(dict.fromkeys(map(holds.scope_of, status["freezes"])))
     return {
         "status": status,
         "now": status["at"],

@@ -1,6 +1,7 @@
 """The cards of what holds a service back, each with the button that ends it."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from fleetwarden.app.auth.identity import Role
@@ -38,12 +39,18 @@ def freezes_of(visit: Visit, name: str, kind: str = "") -> list[core.Freeze]:
     ]
 
 
+def of_other(visit: Visit, person: str | None, hold: str) -> str:
+    """The confirmation that names the person whose hold a button ends, or "" if the hold is the caller's own."""
+    return "" if person in (None, "", visit.caller.person) else f"This ends {person}'s {hold}."
+
+
 def lift_button(visit: Visit, freeze: Item, label: str = "Unfreeze", look: str = "") -> list[Button]:
     """None for a freeze that the caller cannot lift. That of a restored store ends only with its release."""
     if freeze["owner"] == "restore" or not may_freeze(visit, freeze["scope"], freeze["value"]):
         return []
     fields = {"id": freeze["id"], "on": "no"}
-    return [Button(label=label, form="/page/freeze", fields=fields, look=look, about=scope_of(freeze))]
+    confirm = of_other(visit, freeze["owner"], f"freeze of {scope_of(freeze)}")
+    return [Button(label=label, form="/page/freeze", fields=fields, look=look, about=scope_of(freeze), confirm=confirm)]
 
 
 def freeze_card(visit: Visit, freeze: Item) -> Card:
@@ -92,8 +99,11 @@ def _change(label: str, name: str, change: str, look: str = "") -> Button:
     return Button(label=label, form="/page/service", fields=fields, look=look)
 
 
-def clear_override_button(name: str) -> Button:
-    return _change("Clear override", name, "clear")
+def clear_override_button(visit: Visit, name: str, override: Item) -> Button:
+    """It clears only this override, and no later one."""
+    button = _change("Clear override", name, "clear")
+    confirm = of_other(visit, override["by"], f"override of {name}")
+    return replace(button, fields={**button.fields, "override": override["id"]}, confirm=confirm)
 
 
 def dismiss_button(name: str) -> Button:
@@ -119,7 +129,7 @@ def holds_of(visit: Visit, service: core.Service) -> Iterator[Card]:
             at=override["at"],
             lines=[f"This takes the place of the declaration {until}."],
             quote="" if override["reason"] == USUAL_REASON else override["reason"],
-            buttons=[clear_override_button(name)] if may else [],
+            buttons=[clear_override_button(visit, name, override)] if may else [],
         )
     if changes := service["foreign"]:
         is_held = any(each["state"] == "held" for each in changes)

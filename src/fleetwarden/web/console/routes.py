@@ -246,7 +246,8 @@ def _choose_update(request: Request, caller: Caller, form: Form) -> str:
         case "resume":
             return f"{choices.resume(caller, name)['message']}."
         case "unhold":
-            return f"{choices.unhold(caller, name)['message']}."
+            shown = form.get("causes", "").split() or None
+            return f"{choices.unhold(caller, name, only=shown)['message']}."
     raise Malformed("the form names no choice", hint="nothing was changed")
 
 
@@ -287,7 +288,7 @@ def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
     plane, name, reason = plane_of(request), form.get("target", ""), _reason(form)
     match form.get("change"):
         case "clear":
-            plane.wishes.clear_override(caller, name, reason=reason)
+            plane.wishes.clear_override(caller, name, reason=reason, only=form.get("override", ""))
             return f"The override of {name} was cleared."
         case "adopt":
             return f"{plane.wishes.adopt(caller, name, reason=reason)['message']}."

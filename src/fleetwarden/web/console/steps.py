@@ -57,6 +57,9 @@ def buttons_of(visit: Visit, verb: Verb, service: str, record: str = "", reason:
         return []
     if verb in _ROLLOUT_COMMANDS:
         return [rollout_button(_ROLLOUT_COMMANDS[verb], service, verb.value, reason)]
+    if verb is Verb.CLEAR_OVERRIDE:
+        override = visit.plane.fleet.service(visit.caller, service)["overrides"]
+        return [holds.clear_override_button(visit, service, override)] if override else []
     return {
         Verb.ROLL_BACK: [preview_button("Roll back", Kind.ROLLBACK, service)],
         Verb.ROLL_BACK_WITH_DATA: [preview_button("Roll back", Kind.ROLLBACK, service, {"data": "restore"})],
@@ -65,7 +68,6 @@ def buttons_of(visit: Visit, verb: Verb, service: str, record: str = "", reason:
         Verb.DEPLOY_UPDATE: [preview_button("Update", Kind.DEPLOY, service, {"update": "yes"})],
         Verb.ADOPT: holds.drift_buttons(service),
         Verb.REASSERT: holds.drift_buttons(service),
-        Verb.CLEAR_OVERRIDE: [holds.clear_override_button(service)],
         Verb.CLEAR_QUARANTINE: [holds.clear_quarantine_button(service, reason)],
         Verb.DISMISS_ALERTS: [holds.dismiss_button(service)],
     }.get(verb, [])

@@ -142,19 +142,26 @@
     dialog.replaceChildren();
   });
 
-  // "Select all" lists the requests of every page as they were when it was ticked. Later ones are not added.
-  document.addEventListener("change", ({ target }) => {
+  // "Select all" covers the requests that were pending when the page was loaded, and later ones that are ticked by hand.
+  function updateSelectAll(box) {
     const all = document.querySelector("#select-all input");
-    if (!all || target.type !== "checkbox") return;
-    all.dataset.whole ??= all.value;
-    const chosen = new Set((target === all ? all.dataset.whole : all.value).split(" ").filter(Boolean));
-    if (target === all) {
-      for (const box of document.querySelectorAll("#requests [type=checkbox]:enabled"))
-        box.checked = all.checked && chosen.has(box.value);
-    } else if (all.checked) {
-      chosen[target.checked ? "add" : "delete"](target.value);
+    if (!all) return;
+    const ids = (text) => new Set(text.split(" ").filter(Boolean));
+    const pending = ids(document.getElementById("bulk").dataset.grantable);
+    const known = ids(all.dataset.known ?? all.value).intersection(pending);
+    if (box?.checked && box !== all) known.add(box.value);
+    const chosen = all.checked && box !== all ? ids(all.value).intersection(pending) : known;
+    if (box === all) {
+      for (const each of document.querySelectorAll("#requests [type=checkbox]:enabled"))
+        each.checked = all.checked && chosen.has(each.value);
+    } else if (box && all.checked) {
+      chosen[box.checked ? "add" : "delete"](box.value);
     }
+    all.dataset.known = [...known].join(" ");
     all.value = [...chosen].join(" ");
-    all.nextElementSibling.textContent = all.checked ? `${chosen.size} selected` : `Select all ${chosen.size}`;
-  });
+    const offer = known.size < pending.size ? `Select ${known.size} of ${pending.size}` : `Select all ${known.size}`;
+    all.nextElementSibling.textContent = all.checked ? `${chosen.size} selected` : offer;
+  }
+  document.addEventListener("change", ({ target }) => target.type === "checkbox" && updateSelectAll(target));
+  document.addEventListener("updated", () => updateSelectAll(null));
 })();

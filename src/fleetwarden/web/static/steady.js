@@ -1,16 +1,20 @@
 // Merges a fresh copy of the page so that no button changes under the pointer unnoticed.
 // - The items of a [data-list] keep their order and height. New ones go last; those that have ended stay, disabled.
 // - A [data-steady] element never shrinks, and a [data-keep] one never changes.
-// - If a button that acts still lands where another control was, its first press only says so.
+// - If a new or changed button that acts lands where another control was, its first press only says so.
+// - So does a press just after an unchanged button has moved there, or after the person's own action has put one there.
 // - After a while without input, the items that have ended go, and the others take their own heights again.
 const steadyPage = (() => {
   const SECOND_PRESS_MS = 700; // a double tap is one press
+  const AIM_MS = 1200; // a press this soon after a move was aimed at what was there before
   const IDLE_MS = 20000;
   const ACTING = "form[method=post] button";
   const IN_USE = "[data-keep], [data-edited], input:focus, input:checked, select:focus, label:has(:checked)";
   const KEPT_ATTRIBUTES = ["open", "style", "data-changed", "aria-busy"];
   const places = new Map(); // where each button that acts has been, and what it did
   const warnedAt = new WeakMap();
+  const movedAt = new WeakMap();
+  let pressed; // the place of the button that has acted last
   let touchedAt = Date.now();
 
   function meaning(control) {
@@ -69,12 +73,14 @@ const steadyPage = (() => {
   document.addEventListener(
     "click",
     (event) => {
-      const button = event.target.closest("[data-changed]");
+      const button = event.target.closest(ACTING);
       if (!button) return;
-      if (!warnedAt.has(button)) warnedAt.set(button, event.timeStamp);
-      if (event.timeStamp - warnedAt.get(button) >= SECOND_PRESS_MS) return;
-      event.preventDefault();
-      document.getElementById("changed").hidden = false;
+      if ("changed" in button.dataset && !warnedAt.has(button)) warnedAt.set(button, event.timeStamp);
+      const isUnnoticed =
+        event.timeStamp - warnedAt.get(button) < SECOND_PRESS_MS || event.timeStamp - movedAt.get(button) < AIM_MS;
+      document.getElementById("changed").hidden = !isUnnoticed;
+      if (isUnnoticed) event.preventDefault();
+      else pressed = button.getBoundingClientRect();
     },
     true,
   );
@@ -98,6 +104,9 @@ const steadyPage = (() => {
       beforeAttributeUpdated: (name) => name !== "open",
     };
     Idiomorph.morph(live, fresh, { callbacks: own });
+    for (const button of pressed ? live.querySelectorAll(ACTING) : [])
+      if (overlap(pressed, button.getBoundingClientRect())) movedAt.set(button, performance.now());
+    pressed = null;
   }
 
   function merge(live, fresh) {
@@ -120,9 +129,13 @@ const steadyPage = (() => {
     for (const place of after) {
       const same = before.some((old) => old.control === place.control && old.does === place.does);
       if (same && unchanged.has(key(place))) continue;
-      warnedAt.delete(place.control);
-      if ([...earlier].some((old) => old.does !== place.does && overlap(old, place)))
+      if (![...earlier].some((old) => old.does !== place.does && overlap(old, place))) continue;
+      if (same) {
+        movedAt.set(place.control, performance.now());
+      } else {
+        warnedAt.delete(place.control);
         place.control.dataset.changed = "";
+      }
     }
   }
 

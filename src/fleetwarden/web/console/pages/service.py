@@ -169,7 +169,7 @@ def _further_actions(
         elif not declared.version and declared.capabilities.adopts:
             yield preview_button("Deploy a version", Kind.DEPLOY, name, icon="circle-arrow-up")
     if update is not None:
-        yield updates.pause_button(update)
+        yield updates.pause_button(visit, update)
     if service["mode"] == Mode.LIVE and visit.plane.components.snapshots.keeps(name):
         yield Button(label="Copy its data now", form="/page/snapshot", fields={"target": name}, icon="database")
 

@@ -17,7 +17,7 @@ from fleetwarden.domain.updates.holds import HoldCause
 from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, counted
-from fleetwarden.web.console import cards, formatting
+from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import Badge, Button, Card, preview_button
 from fleetwarden.web.console.steps import rollout_button
 from fleetwarden.web.console.visit import Values, Visit
@@ -205,9 +205,23 @@ def _choice(label: str, update: Item, choice: str, confirm: str = "") -> Button:
     return Button(label=label, form="/page/update", fields=fields, about=update["service"], confirm=confirm)
 
 
-def pause_button(update: Item) -> Button:
+def _lift_button(visit: Visit, update: Item) -> Button:
+    """It lifts the holds that the card shows, and never a pause, which has a button of its own."""
+    shown = [each for each in update["holds"] if each["cause"] != HoldCause.PAUSED]
+    causes = sorted({each["cause"] for each in shown})
+    warnings = [holds.of_other(visit, each["author"], f"hold: {each['reason']}") for each in shown]
+    is_skip = causes == [HoldCause.SKIPPED]
+    if not is_skip:
+        when = "once its updates are resumed" if update["paused_by"] else "also automatically"
+        warnings += [f"This version may then be deployed, {when}.", SETTINGS_IN_RETRY]
+    button = _choice("Undo skip" if is_skip else "Lift holds", update, "unhold", " ".join(filter(None, warnings)))
+    return replace(button, fields={**button.fields, "causes": " ".join(causes)})
+
+
+def pause_button(visit: Visit, update: Item) -> Button:
     if update["paused_by"]:
-        return replace(_choice("Resume updates", update, "resume"), icon="play")
+        confirm = holds.of_other(visit, update["paused_by"], f"pause of the updates of {update['service']}")
+        return replace(_choice("Resume updates", update, "resume", confirm), icon="play")
     return replace(_choice("Pause updates", update, "pause"), icon="pause")
 
 
@@ -234,7 +248,7 @@ def _card(visit: Visit, update: Item, members: Sequence[Update]) -> Card:
         paused = f"{update['paused_by']} paused its updates." if update["paused_by"] else ""
         card = replace(card, title=f"{name} {short(update['running'], names)}", lines=[paused, update["reason"]])
         tone, icon = ("quiet", "pause") if paused else ("good" if update["state"] == "current" else "warn", "")
-        return replace(card, tone=tone, icon=icon, buttons=[pause_button(update)] if may else [])
+        return replace(card, tone=tone, icon=icon, buttons=[pause_button(visit, update)] if may else [])
     title = f"{name} {short(update['running'], names)} → {short(update['available'], names)}"
     card = replace(card, title=title, notes=update["notes"] or update["source_label"])
     skip = [_choice("Skip", update, "skip")] if may else []
@@ -248,7 +262,7 @@ def _card(visit: Visit, update: Item, members: Sequence[Update]) -> Card:
             aside=others,
             at=None,
             facts=[fact for fact in asked.facts if fact[0] != "Change"],
-            more=[review, *skip, *([pause_button(update)] if may else [])],
+            more=[review, *skip, *([pause_button(visit, update)] if may else [])],
         )
     return _offer(visit, card, update, skip)
 
@@ -269,18 +283,15 @@ def _offer(visit: Visit, card: Card, update: Item, skip: Sequence[Button]) -> Ca
         card = replace(card, tone="quiet", icon="pause")
     if not visit.may_operate(service) or state == "updating":
         return replace(card, buttons=buttons)
-    if causes == {HoldCause.SKIPPED}:
-        buttons.append(_choice("Undo skip", update, "unhold"))
-    elif update["verb"] == Verb.CHECK_UPDATES:
+    if update["verb"] == Verb.CHECK_UPDATES:
         buttons.append(Button(label="Retry the update", form="/page/updates", about=service))
     elif causes - {HoldCause.PAUSED}:
-        confirm = f"This version may then be deployed, also automatically. {SETTINGS_IN_RETRY}"
-        buttons.append(_choice("Lift holds", update, "unhold", confirm))
+        buttons.append(_lift_button(visit, update))
     elif not update["choice"] and state != "failed":
         buttons += skip
     if state in ("available", "held", "waiting") and not update["approval"]:
         params, look = {"version": update["available"], "update": "yes"}, "" if update["choice"] else "primary"
         buttons.append(preview_button("Update", Kind.DEPLOY, service, params, look=look))
     if update["paused_by"]:
-        return replace(card, buttons=[pause_button(update), *buttons])
-    return replace(card, buttons=buttons, more=[pause_button(update)])
+        return replace(card, buttons=[pause_button(visit, update), *buttons])
+    return replace(card, buttons=buttons, more=[pause_button(visit, update)])
