@@ -145,7 +145,7 @@ def test_a_sole_user_deploys_the_whole_application_at_once_past_its_window_and_a
     new = fleet.push("2")
     fleet.run()
     preview = fleet.plane.proposing.preview(ADMIN, kind="deploy_service", target="b", params={"update": True})
-    assert (fleet.deployed(), "it updates b too" in preview["impact"]) == ([], True)
+    assert (fleet.deployed(), preview["effect"]["with"]) == ([], "it updates b too")
     first = deploy_now(fleet, "b", key="once", version=new)
     assert (first["approval_id"], deploy_now(fleet, "b", key="once")["action_id"]) == (None, first["action_id"])
     fleet.run(12)

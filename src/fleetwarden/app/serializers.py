@@ -16,6 +16,7 @@ from fleetwarden.domain.identifiers import JsonValue, rfc3339, show_id
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.ports.evidence import StoredCapture
 from fleetwarden.ports.stores import Freeze, JournalEntry, StoredOverride, StoredReport, StoredToken, WorkItem
+from fleetwarden.wording.effects import effect_lines
 from fleetwarden.wording.outputs import in_full, purpose_of, repaired_output, with_output
 from fleetwarden.wording.progress import is_paused
 
@@ -80,6 +81,7 @@ def approval(row: ActionApproval) -> core.Approval:
         "source": row.request.source,
         "dry_run": row.request.dry_run,
         "evidence": dict(row.request.evidence.facts),
+        "effect": effect_lines(row.request),
         "expires_at": rfc3339(row.expires_at),
         "needed": _needed(row.needed),
         "votes": [_vote(vote) for vote in row.votes],

@@ -1,8 +1,10 @@
 """Approval workflow: voting, expiry and execution of grants.
 
-A grant covers one exact request and waives only the checks that required approval. It is executed by a separate work
-item, which observes the service and re-evaluates policy. If conditions have changed, the approval waits or ends with a
-reason. Self-approval, repeat votes and votes on ended approvals are refused.
+A grant covers one exact request with the effect that was shown, and waives only the checks that required approval.
+It is executed by a separate work item, which observes the service and re-evaluates policy. If conditions have changed,
+the approval waits, is requested again, or ends with a reason.
+
+Self-approval, repeat votes and votes on ended approvals are refused.
 """
 
 from collections.abc import Callable, Container
@@ -25,6 +27,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Step, require_claim
 from fleetwarden.controllers.state import releases, update_holds
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.effects import effect_of
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
 from fleetwarden.controllers.state.remedies import notify_of_renewal
@@ -52,6 +55,8 @@ from fleetwarden.domain.notices import Told, approval_ended_notice
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
+from fleetwarden.domain.reconciliation.effect import effect_in, with_effect
+from fleetwarden.domain.reconciliation.impact import with_impact
 from fleetwarden.domain.reconciliation.planner import is_released_since, same_identity, undecidable, with_evidence
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.versions import unclear
@@ -133,6 +138,7 @@ class ApprovalService:
                 return VoteResult.VOIDED, tx.approvals.get(seq), block.reason
             assert ruling is not None
             tx.after_commit(self._wakes.reconciler(granted.request.target))
+            _, ruling = _within_shown_effect(tx, subject, ruling)
             next_ = "may be claimed" if executed_externally(granted.request) else "will be executed on the next pass"
             if ruling.verdict is Verdict.QUEUE_APPROVAL:
                 next_ = f"it needs another approval, because {ruling.reason}. {_NEXT_REQUEST}"
@@ -402,7 +408,8 @@ class ApprovalService:
             if ruling is None or ruling.verdict is Verdict.DENY:
                 assert block is not None
                 return Step.later(RETRY_S, block.reason)
-            return self._admit_again(tx, current, subject.request, ruling)
+            request, ruling = _within_shown_effect(tx, subject, ruling)
+            return self._admit_again(tx, current, request, ruling)
 
         return self._store.transact("admit_grant", run)
 
@@ -479,6 +486,17 @@ class ApprovalService:
 def _subject(approval: ActionApproval, seen: _Seen) -> Subject:
     service, observed = seen if approval.request.kind in ACTUATED_KINDS else (seen[0], None)
     return Subject(with_evidence(approval.request, observed), declared=service, observed=observed, approval=approval)
+
+
+def _within_shown_effect(tx: Tx, subject: Subject, ruling: Ruling) -> tuple[ActionRequest, Ruling]:
+    """Require another approval, of the request with its present effect, if that exceeds the approved effect."""
+    request, service, shown = subject.request, subject.declared, effect_in(subject.request)
+    if shown is None or service is None or subject.observed is None or ruling.verdict is Verdict.DENY:
+        return request, ruling
+    present = effect_of(tx, with_impact(request, service, subject.observed), service)
+    if present is None or not (more := present.beyond(shown)):
+        return request, ruling
+    return with_effect(request, present), msgspec.structs.replace(ruling, verdict=Verdict.QUEUE_APPROVAL, reason=more)
 
 
 def _newly_exceeded(approval: ActionApproval, ruling: Ruling | None) -> str:

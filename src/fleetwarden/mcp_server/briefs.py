@@ -10,7 +10,7 @@ from fleetwarden.presentation.labels import counted, setting_change
 
 Item = Mapping[str, Any]
 RECORD_FIELDS = {
-    "approvals": ("id", "at", "kind", "target", "params", "status", "requested_by", "request_reason", "note"),
+    "approvals": ("id", "at", "kind", "target", "params", "effect", "status", "requested_by", "request_reason", "note"),
     "decisions": ("id", "at", "kind", "target", "params", "verdict", "requested_by", "reason"),
     "actions": ("id", "at", "kind", "target", "params", "state", "requested_by", "detail"),
     "events": ("id", "at", "service", "subject", "severity", "state", "open", "summary"),
@@ -99,7 +99,7 @@ def explanation(service: Item, explained: Item, dependencies: Sequence[Item]) ->
             "proposes": picked(explained["proposed"], "kind", "params"),
             "reason": explained["reason"],
             "would_change_if": explained["would_change_if"],
-            "approval": picked(service["approval"], "id", "status", "kind", "params", "request_reason"),
+            "approval": picked(service["approval"], "id", "status", "kind", "params", "effect", "request_reason"),
             "open_action": picked(service["open_action"], "id", "state", "kind", "params"),
             "last_action": picked(service["last_action"], "action_id", "at", "kind", "ok", "detail"),
             "mode": None if service["acts"] else f"{service['mode']}: actions are not executed",

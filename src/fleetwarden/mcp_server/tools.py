@@ -148,8 +148,8 @@ class Tools:
         """
         body = self._action(action, service, replicas, version, duration)
         proposed = self._post("/actions", {**body, "reason": reason, "idempotency_key": idempotency_key})
-        fields = ("decision", "reason", "impact", "lasts", "decision_id", "approval_id", "action_id", "dry_run")
-        return fitted(briefs.picked(proposed, *fields))
+        fields = ("decision", "reason", "impact", "effect", "lasts", "decision_id", "approval_id", "action_id")
+        return fitted(briefs.picked(proposed, *fields, "dry_run"))
 
     def _action(
         self, action: Action, service: str, replicas: int | None, version: str | None, duration: str | None

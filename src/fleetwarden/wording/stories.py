@@ -21,10 +21,10 @@ from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.policy.approvers import describe_needed
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.releases.history import FailureCause, Release
-from fleetwarden.domain.releases.rollback_decision import limits_of_restore
+from fleetwarden.domain.releases.history import FailureCause
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.presentation.times import spelled
+from fleetwarden.wording.effects import effect_lines
 from fleetwarden.wording.sentences import Speaker
 
 ACT = "Action needed"
@@ -97,9 +97,11 @@ def incident_open(facts: IncidentFacts, zone: tzinfo, speaker: Speaker) -> Text:
     """Describe an incident that goes on."""
     incident = facts.incident
     cause, output = _evidence(incident, speaker)
-    restore = () if facts.snapshot is None else _restore_warning(facts.snapshot, zone)
+    effect = {} if facts.approval is None else _effect(facts.approval.request, zone)
+    progress = "" if "kept" in effect else incident.progress  # which would repeat the lines of a restore
     details = (
-        *(restore or [incident.progress]),
+        progress,
+        *_unless_in(progress, list(effect.values())),
         facts.approval.request.lasting_effect if facts.approval else incident.blocked_by,
         *_notes(facts, speaker, cause_is_shown=True),
     )
@@ -271,7 +273,6 @@ def approval(
     pending: ActionApproval,
     obstacle: str,
     state: str,
-    snapshot: Release | None,
     notes: str,
     zone: tzinfo,
     *,
@@ -282,10 +283,11 @@ def approval(
     `notes` links to the release notes of a new version.
     """
     request = pending.request
-    restore = () if snapshot is None else _restore_warning(snapshot, zone)
+    effect = _effect(request, zone)
+    obstacle = "" if "kept" in effect else obstacle  # which would repeat the lines of a restore
     purpose = f"{request.asked_by} asks for it: {request.reason}" if request.is_manual else request.reason
-    lasting = _unless_in(obstacle, [request.lasting_effect])
-    details = _sentences([purpose, *(restore or [obstacle]), *lasting, describe_needed(pending.needed)])
+    lines = _unless_in(f"{purpose} {obstacle}", [*effect.values(), request.lasting_effect])
+    details = _sentences([purpose, obstacle, *lines, describe_needed(pending.needed)])
     return Text(
         title=_titled(state or _condition_at(request), _occasion(request, alert), _question(request)),
         details=(*details, f"Notes: {notes}") if notes else details,
@@ -322,11 +324,9 @@ def _question(request: ActionRequest) -> str:
     return f"Approve {phrase}?" if request.kind == Kind.SCALE else f"Approve the {phrase}?"
 
 
-def _restore_warning(copied: Release, zone: tzinfo) -> tuple[str, ...]:
-    """Say what a restore of the snapshot from before this release does to the data."""
-    taken = local_time(copied.stopped_at, zone)
-    warning = (f"The data returns to {taken:%H:%M %Z on %Y-%m-%d}", "Later writes are kept in a separate copy")
-    return (*warning, *limits_of_restore(copied))
+def _effect(request: ActionRequest, zone: tzinfo) -> dict[str, str]:
+    """Return the lines of a request's effect, with times in the reader's zone."""
+    return effect_lines(request, lambda at: f"{local_time(at, zone):%H:%M %Z on %Y-%m-%d}")
 
 
 # Reports

@@ -155,7 +155,7 @@ def test_a_restore_is_one_page_that_says_what_happens_to_the_data_and_one_resolv
         release(world, "late")
         [(priority, title)] = heard(world, 250)  # before its crashes become an outage, which pages again
         assert (priority, title.endswith("2.0 failed. Go back to 1.0?")) == ("high", True)
-        assert "The data returns to 08:0" in body(world)
+        assert "The data of web returns to 08:0" in body(world)
         assert world.command("approvals", "grant", "A-1", "--reason", "a story")[0] == 0
         [_, (priority, title)] = heard(world)
         assert (priority, "is back up on 1.0" in title, "restored its data" in body(world)) == ("normal", True, True)

@@ -57,7 +57,7 @@ def test_a_service_shows_its_releases_and_one_main_action(fleet, user):
 def test_the_link_of_an_update_shows_both_versions_its_source_and_its_data(fleet, user):
     [approval] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
     shown = user.open(f"/approvals?id={approval.id}")
-    facts = "Change 1.0.0 → 1.1.0 Outage no replica stays ready during the deploy "
+    facts = "Change 1.0.0 → 1.1.0 Stops wiki-web stops while the data is copied "
     facts += "Data a snapshot is taken, to restore if the release fails"
     assert (facts in shown.partition("Approve")[0], f'href="{SOURCE}"' in user.page) == (True, True)
     assert "Deploy wiki-web 1.1.0: approved" in user.press("Approve")

@@ -54,3 +54,18 @@ def test_lifting_the_holds_of_a_failed_version_leaves_a_pause(tmp_path):
             assert [each.cause for each in holds] == ["paused"]
         finally:
             fleet.stop()
+
+
+def test_a_confirmation_does_not_replace_an_override_that_its_dialog_has_not_shown(fleet):
+    fleet.policy(scale="auto")
+    fleet.start(web={})
+    user = fleet.user()
+    assert "override that" not in user.open("/propose?kind=scale_service&target=web&replicas=3")
+    fleet.plane.proposing.propose(ADMIN, kind="scale_service", target="web", params={"replicas": 2}, reason="load")
+    fleet.run(10)
+    shown = user.press("Scale")
+    assert f"Nothing was done: it would now also replace the override of {ADMIN.person}" in shown
+    assert f"it replaces the override that {ADMIN.person} has set" in shown
+    user.press("Scale")
+    fleet.run(10)
+    assert fleet.calls() == ["scale", "scale"]

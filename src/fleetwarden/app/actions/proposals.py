@@ -6,6 +6,7 @@ windows and rate limits above 0, and always notifies. Nothing is executed here.
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import msgspec
 
@@ -20,6 +21,7 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.application_reports import parts_of, reported
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.effects import with_present_effect
 from fleetwarden.controllers.state.overrides import describe_pin, effect_of_pin, may_expire_over
 from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.versions import restorable
@@ -43,6 +45,7 @@ from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.policy.difference import IMPLIED_KIND
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.validation import FUTILE
+from fleetwarden.domain.reconciliation.effect import Effect, effect_in
 from fleetwarden.domain.reconciliation.impact import (
     summary_of,
     target_of,
@@ -66,6 +69,7 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import IdSource
 from fleetwarden.ports.updates import ImageRegistry
+from fleetwarden.wording.effects import effect_lines
 
 UPDATE = "update"  # in the params of a deploy: it begins the available update, with the whole application
 # The defaults that are computed.
@@ -122,12 +126,13 @@ class ProposalOperations:
         reason: str,
         key: str | None = None,
         break_glass: bool = False,
+        shown: Effect | None = None,
     ) -> dict[str, JsonValue]:
         """Propose an action. Returns `{decision, decision_id, approval_id, action_id, reason, held, …}`.
 
         Raises Forbidden, Misconfigured (kind, key or reason), NotFound (target), Refused (no capable actuator),
-        Conflict (target busy, or key reused with a different body) or Retryable (target unobservable). A denial is
-        recorded and returned, not raised.
+        Conflict (target busy, key reused with a different body, or an effect beyond the `shown` one) or Retryable
+        (target unobservable). A denial is recorded and returned, not raised.
         """
         require_somewhere(caller, Role.OPERATOR)
         _check(kind)
@@ -150,8 +155,17 @@ class ProposalOperations:
         request = self._request(caller, service, kind, params, reason, inner, break_glass)
         for member in self._members_of(request) if kind == Kind.DEPLOY else ():
             require(caller, Role.ADMIN if break_glass else Role.OPERATOR, member.group)
-        [admission] = self._gate.admit([request], fence=None)
+        still = None if shown is None else partial(self._require_shown, request, shown)
+        [admission] = self._gate.admit([request], fence=None, still=still)
         return self._admitted(admission)
+
+    def _require_shown(self, request: ActionRequest, shown: Effect, tx: Tx) -> None:
+        if more := (effect_in(self._with_effect(request, tx)) or shown).beyond(shown):
+            raise Conflict(f"Nothing was done: {more}", code="effect_changed", hint="read its preview again")
+
+    def _with_effect(self, request: ActionRequest, tx: Tx) -> ActionRequest:
+        fleet = effective_configuration(tx, self._configuration.current(), [request.target]).fleet
+        return with_present_effect(tx, request, fleet.services.get(request.target))
 
     def preview(
         self, caller: Caller, *, kind: str, target: str, params: Mapping[str, JsonValue], break_glass: bool = False
@@ -161,7 +175,7 @@ class ProposalOperations:
         _check(kind)
         service, key = self._service(target), self._ids.new()
         request = self._request(caller, service, kind, params, "preview", key, break_glass)
-        ruling = self._ruling(request)
+        ruling, request = self._ruling(request), self._store.read(partial(self._with_effect, request))
         return {
             "kind": kind,
             "target": request.target,
@@ -171,6 +185,7 @@ class ProposalOperations:
             "dry_run": request.dry_run,
             "held": describe_pin(request),
             "impact": summary_of(request),
+            "effect": effect_lines(request),
             "lasts": request.lasting_effect,
             "key": key,
             "verdict": ruling.verdict.value,
@@ -379,8 +394,7 @@ class ProposalOperations:
             request = request.with_fact(BY_APPROVER, True)
         if (refusal := self._refusal(request, services[request.target])) is not None:
             raise Refused(f"nothing was proposed: {refusal}", code="not_served")
-        others = [each.name for each in self._members_of(request) if each.name != request.target]
-        return caller.attribute(with_note(request, f"it updates {listed(others)} too") if others else request)
+        return caller.attribute(request)
 
     def _members_of(self, request: ActionRequest) -> list[Service]:
         """Return the services that a deploy moves."""
@@ -443,6 +457,7 @@ class ProposalOperations:
                 "break_glass": now.request.break_glass,
                 "held": describe_pin(now.request) or None,
                 "impact": summary_of(now.request),
+                "effect": effect_lines(now.request),
                 "lasts": now.request.lasting_effect,
                 "approval": None if approval is None else serializers.approval(approval),
             }
@@ -560,15 +575,14 @@ def _as_restore(
     copied = _copy_to_restore(tx, history, seen, choice)
     if current is None or copied is None or copied.snapshot != request.params.get(SNAPSHOT, ""):
         return request
-    why = writes_at_stake(copied, seen)
+    others: list[str] = []
     if (released := reported(tx, current.application)) is not None:
         if released.skips_snapshot(service.name) and not copied.snapshot:
             return _without_restore(request, released, choice)
         application = released.returning_with(service.name)
         request = with_impact(with_application(request, application), service, seen)
-        others = ", ".join(each for each in application.names if each != service.name)
-        why += f". It takes back {others} too" * bool(others)
-    return _requiring_approval(request, why)
+        others = [each for each in application.names if each != service.name]
+    return _requiring_approval(request, writes_at_stake(copied, seen, others))
 
 
 def _without_restore(request: ActionRequest, application: Reported, choice: DataChoice | None) -> ActionRequest:

@@ -177,6 +177,7 @@ class Approval(TypedDict):
     run: dict[str, str]
     source: str
     dry_run: bool
+    effect: NotRequired[dict[str, str]]  # short lines by term: with, stops, data, kept, ends, warning
     evidence: Json
     expires_at: Time
     needed: Needed
@@ -566,6 +567,7 @@ class Proposed(TypedDict):
     break_glass: bool
     held: str | None
     impact: NotRequired[str]
+    effect: NotRequired[dict[str, str]]
     lasts: NotRequired[str]
     approval: Approval | None
 
@@ -582,4 +584,5 @@ class Preview(TypedDict):
     rule_source: str
     dry_run: bool
     impact: str
+    effect: NotRequired[dict[str, str]]
     lasts: str

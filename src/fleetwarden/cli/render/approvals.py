@@ -60,7 +60,7 @@ def _facts(approval: core.Approval) -> dict[str, object]:
     return {
         "changes": changes(approval),
         "need": approval.get("request_reason"),
-        "data": isinstance(impact, Mapping) and impact.get("data"),
+        **approval.get("effect", {}),
         "risk": risk not in reason and risk,
         "impact": impact_in(evidence),
         "lasts": isinstance(impact, Mapping) and impact.get("lasts"),

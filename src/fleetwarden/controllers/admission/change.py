@@ -10,7 +10,7 @@ from fleetwarden.controllers.state.versions import HISTORY_MAX, is_irreversible,
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision
 from fleetwarden.domain.fleet import Presence, Service
 from fleetwarden.domain.policy.commands import irreversible_rollback
-from fleetwarden.domain.policy.difference import Effect, effects
+from fleetwarden.domain.policy.difference import ImpliedRequest, effects
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import revisions
 from fleetwarden.domain.releases.revisions import DEFINITION
@@ -26,7 +26,7 @@ class Change(Record, gc=False):
     """
 
     request: ActionRequest
-    effects: tuple[Effect, ...] = ()
+    effects: tuple[ImpliedRequest, ...] = ()
     quarantine: str = ""
     irreversible: str = ""
 

@@ -48,7 +48,7 @@ from fleetwarden.domain.policy.authors import with_authors_ruling
 from fleetwarden.domain.policy.budgets import ACCOUNT, BudgetLedger, Use
 from fleetwarden.domain.policy.circuit_breaker import Storms
 from fleetwarden.domain.policy.commands import Command, decide_command
-from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Effect, Exemption, strictest
+from fleetwarden.domain.policy.difference import IMPLIED_KIND, IMPLIES, Exemption, ImpliedRequest, strictest
 from fleetwarden.domain.policy.document import (
     account_of,
     deciding_rule,
@@ -309,7 +309,9 @@ class PolicyContext:
                 its = self._own_kind(Change(request=other), granted, None, 0, WithUses(self.budgets, uses[:count]))
                 if its.block is not None and its.code == "blast" and count >= its.numbers["blast"]["max"]:
                     its = msgspec.structs.replace(its, block=msgspec.structs.replace(its.block, until=None))
-                both = strictest(ruling, its, Effect(request=other, description=f"it updates {member.name} too"))
+                both = strictest(
+                    ruling, its, ImpliedRequest(request=other, description=f"it updates {member.name} too")
+                )
                 if both.reason != ruling.reason == its.reason:
                     alike.append(member.name)
                     both = msgspec.structs.replace(both, reason=ruling.reason)

@@ -22,6 +22,7 @@ from fleetwarden.controllers.admission.read_ahead import ReadAhead
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
+from fleetwarden.controllers.state.effects import with_present_effect
 from fleetwarden.controllers.state.intents import approval_withdrawn
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
@@ -203,6 +204,7 @@ class Gate:
         if self._claim is not None and (moved := self._claim(tx, request)) is not None:
             block = subject.blocked(Cause.STALE, moved)
             return Admission(request=request, answer=AdmissionResult.STALE, reason=moved, block=block)
+        request = with_present_effect(tx, request, configuration.fleet.services.get(request.target))
         draft = draft_of(request, ruling)
         decision = tx.decisions.append(draft)
         context.budgets.note(draft)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from fleetwarden.controllers.state.application_reports import members_of
 from fleetwarden.controllers.state.names import incident_names, version_names
 from fleetwarden.controllers.state.symptoms import open_alerts
-from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord
 from fleetwarden.domain.failures import Failing, Note
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
@@ -21,12 +21,11 @@ from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.reconciliation.overrides import ForeignState
-from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.releases.names import Names, names_among, names_of, short
 from fleetwarden.domain.releases.restoring import leaves_data
 from fleetwarden.domain.releases.risks import approval_obstacle
-from fleetwarden.domain.releases.versions import SNAPSHOT, STILL_DECLARED_BY
+from fleetwarden.domain.releases.versions import STILL_DECLARED_BY
 from fleetwarden.domain.rollouts.report import FILE_NOTES, warnings_of
 from fleetwarden.domain.updates.changes import Result, VersionChange, available_change, recent_deploys, version_change
 from fleetwarden.domain.updates.model import VERSION_LABEL, Update, with_known_images
@@ -158,16 +157,6 @@ class StoredRecords:
         """Return why an approval is required, unless the rule's tier is the only cause."""
         return approval_obstacle(approval, self._tx.decisions.get(approval.decision_seq))
 
-    def snapshot_of(self, request: ActionRequest) -> Release | None:
-        """Return the release whose snapshot this request restores, if it restores one."""
-        application = application_of(request)
-        restores = SNAPSHOT in request.params or (application is not None and application.stops_for_s)
-        if request.kind != Kind.ROLLBACK or not restores or request.is_manual:  # a person may name any snapshot
-            return None
-        history = self._tx.releases.of(request.target)
-        copied = None if history.latest is None else history.copied_before(history.latest)
-        return copied if copied is not None and copied.stopped_at else None
-
     def facts_of(self, incident: Incident) -> IncidentFacts:
         """Return an incident with the records behind it."""
         step = incident.steps[0] if incident.steps else None
@@ -180,7 +169,6 @@ class StoredRecords:
             not_serving=tuple(each.name for each in incident.services if self._is_in_doubt(each.name)),
             failed=self._failed_release(incident),
             approval=approval,
-            snapshot=None if approval is None else self.snapshot_of(approval.request),
         )
 
     def _is_in_doubt(self, service: str) -> bool:

@@ -93,9 +93,8 @@ def _told(story: Story, recipient: Recipient, records: StoredRecords) -> tuple[T
             request = approval.request
             names, notes = records.requested(request)
             state = stories.condition(*records.state_of(request.target))
-            obstacle, snapshot = records.obstacle_of(approval), records.snapshot_of(request)
-            alert = records.firing_alert(request.target)
-            return stories.approval(approval, obstacle, state, snapshot, notes, recipient.zone, alert=alert), names
+            obstacle, alert = records.obstacle_of(approval), records.firing_alert(request.target)
+            return stories.approval(approval, obstacle, state, notes, recipient.zone, alert=alert), names
         case Report(lines=lines):
             return stories.report(lines, speaker), {}
 

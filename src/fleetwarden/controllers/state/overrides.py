@@ -69,22 +69,36 @@ def may_expire_over(override: Override, service: Service) -> bool:
     return override.until is not None or (lacks_count(service) and override.state is None)
 
 
+def _pins(request: ActionRequest, service: Service) -> bool:
+    if not may_pin(request):
+        return False
+    count, state = _values_to_pin(request, service)
+    return count is not None or state is not None or _ends_stop(request, service, state)
+
+
+def _ends_stop(request: ActionRequest, service: Service, pinned: DesiredState | None) -> bool:
+    """Whether the request returns the service to its declared state, which an override or drift has replaced."""
+    return request.kind != Kind.SCALE and pinned is None and service.state_wish is not None
+
+
+def replaced_by_pin(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
+    """Return the active override that the start of this request would replace."""
+    return next(iter(tx.service_overrides.standing([request.target])), None) if _pins(request, service) else None
+
+
 def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
     """Write the override that pins an operator's request, or return None if none is needed.
 
     Runs in the caller's transaction. Other fields of an active override are kept, unless that override has an expiry.
     """
-    if not may_pin(request):
+    if not _pins(request, service):
         return None
     count, state = _values_to_pin(request, service)
-    returns = request.kind != Kind.SCALE and state is None and service.state_wish is not None
-    if count is None and state is None and not returns:
-        return None
-    before = next(iter(tx.service_overrides.standing([request.target])), None)
+    before = replaced_by_pin(tx, request, service)
     if before is not None and before.until is None:
         count = before.replicas if count is None else count
         state = before.state if request.kind == Kind.SCALE else state
-    if returns:
+    if _ends_stop(request, service, state):
         _end_stop_by_others(tx, request)
     if count is None and state is None:
         if before is not None and before.state is not None:

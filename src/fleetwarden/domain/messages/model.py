@@ -103,7 +103,6 @@ class IncidentFacts(Record):
     not_serving: tuple[str, ...] = ()  # those of its services that are now down, or out of sight
     failed: FailedRelease | None = None
     approval: ActionApproval | None = None
-    snapshot: Release | None = None  # the release whose snapshot that approval would restore
 
 
 class Records(Protocol):

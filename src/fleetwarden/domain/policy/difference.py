@@ -36,7 +36,7 @@ class Exemption(Enum):
     EVERY_APPROVAL = auto()  # and it uses no budget
 
 
-class Effect(Record):
+class ImpliedRequest(Record):
     """A request restated as another kind."""
 
     request: ActionRequest
@@ -49,7 +49,7 @@ class Effect(Record):
         return frozenset({"tier", "blast", "window"} if self.exemption is Exemption.EVERY_APPROVAL else ())
 
 
-def effects(request: ActionRequest, before: State, after: State, *, returns: bool = False) -> Iterator[Effect]:
+def effects(request: ActionRequest, before: State, after: State, *, returns: bool = False) -> Iterator[ImpliedRequest]:
     """The request under each other kind that its difference has.
 
     `returns` says that the new revision has run here and is chosen for that reason.
@@ -58,11 +58,13 @@ def effects(request: ActionRequest, before: State, after: State, *, returns: boo
 
     def effect(
         kind: Kind, params: Mapping[str, JsonValue], text: str, exemption: Exemption = Exemption.NONE
-    ) -> Iterator[Effect]:
+    ) -> Iterator[ImpliedRequest]:
         up = (after.count or 0) > (before.count or 0) if kind == Kind.SCALE else after.running
         direction = "" if kind in (Kind.DEPLOY, Kind.ROLLBACK, Kind.RESTART) else "up" if up else "down"
         if kind != request.kind or (request.direction, direction) == ("up", "down"):  # fewer than before the stop
-            yield Effect(request=restated(request, kind, params, direction), description=text, exemption=exemption)
+            yield ImpliedRequest(
+                request=restated(request, kind, params, direction), description=text, exemption=exemption
+            )
 
     if before.running != after.running and not stands_for_intent(request):
         if after.running:
@@ -98,7 +100,7 @@ def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue]
     return msgspec.structs.replace(request, kind=kind, params=params, direction=direction, source=source)
 
 
-def strictest(own: Ruling, implied: Ruling, effect: Effect) -> Ruling:
+def strictest(own: Ruling, implied: Ruling, effect: ImpliedRequest) -> Ruling:
     """Combine two rulings.  One approval covers the checks of both, and needs the quorum of each."""
     if own.verdict is Verdict.DENY or implied.verdict is Verdict.ALLOW:
         return own

@@ -16,7 +16,7 @@ from fleetwarden.domain.policy.budgets import SHARED, Accounts, Use
 from fleetwarden.domain.policy.difference import (
     IMPLIED_KIND,
     IMPLIES,
-    Effect,
+    ImpliedRequest,
     State,
     effects,
     restated,
@@ -142,7 +142,7 @@ class Replay:
         return ruling
 
 
-def _effects(request: ActionRequest, numbers: Mapping[str, JsonValue]) -> Iterator[Effect]:
+def _effects(request: ActionRequest, numbers: Mapping[str, JsonValue]) -> Iterator[ImpliedRequest]:
     """The effects that follow from the request's counts, and the others that were recorded with its decision."""
     kinds = dict.fromkeys(filter(None, [*numbers.get(IMPLIES, ()), numbers.get(IMPLIED_KIND)]))
     total, count = request.evidence.facts.get("total"), request.params.get("replicas")
@@ -152,4 +152,4 @@ def _effects(request: ActionRequest, numbers: Mapping[str, JsonValue]) -> Iterat
         return
     for kind in kinds:
         implied = restated(request, Kind(kind), STAND_INS.get(kind, {}))
-        yield Effect(request=implied, description="as recorded")
+        yield ImpliedRequest(request=implied, description="as recorded")

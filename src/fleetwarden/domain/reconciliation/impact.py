@@ -6,6 +6,7 @@ It is part of a request's evidence, so that `plan`, `explain`, approvals and the
 
 from collections.abc import Mapping, Sequence
 
+from msgspec import json
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, IMPACT, ActionRequest, Kind, Revision
@@ -18,6 +19,7 @@ from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, ROLLOUTS, SNAPSHOT, takes_copy
 
 FACT = IMPACT
+COPIES, COMPANIONS = "copies", "companions"  # whether it stops for a copy or a restore, and what stops with it
 NAMED_MAX, LISTED_MAX = 5, 20
 _VERBS: Mapping[str, str] = {Kind.RESTART: "restarts", Kind.STOP: "stops"}
 
@@ -42,15 +44,13 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     if kind not in ACTUATED_KINDS:
         return request
     touched: list[str] = []
-    stops_ready = copies_first = False
+    stops_ready = False
     notes = list(observed.side_effects.get(kind, ()))
-    if SNAPSHOT in params:
-        restores = "every replica stops, its data is replaced by the snapshot, and the present data is kept as a copy"
-        notes = [*(each for each in notes if each != DATA_STAYS), restores]
-    elif kind == Kind.ROLLBACK and (request.application or {}).get("stops_for_s"):
-        notes = [*(each for each in notes if each != DATA_STAYS), "its application stops while its data is restored"]
-    elif copies_first := kind == Kind.ROLLBACK and takes_copy(request) and _takes_snapshot(service, observed):
-        notes.append("the present data is copied first")
+    restores = SNAPSHOT in params or (kind == Kind.ROLLBACK and bool((request.application or {}).get("stops_for_s")))
+    if restores:
+        notes = [each for each in notes if each != DATA_STAYS]
+    wants_copy = kind == Kind.DEPLOY or (kind == Kind.ROLLBACK and takes_copy(request))
+    copies = restores or (wants_copy and _takes_snapshot(service, observed))
     if kind in (Kind.START, Kind.SCALE):
         count = given if type(given := params.get("replicas")) is int else service.replicas
         change, fewest = _resize(count, kind, observed)
@@ -74,13 +74,15 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         elif kind == Kind.ROLLBACK and len(chosen) < len(observed.instances) and not stops_ready:
             fewest = observed.ready
         else:
-            copies = SNAPSHOT in params or copies_first or (kind == Kind.DEPLOY and _takes_snapshot(service, observed))
             fewest = 0 if kind == Kind.STOP or copies or not observed.ready else observed.ready_in_rollout
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])
     summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
+    if copies:
+        companions = observed.protection.companions if observed.protection else ()
+        fact |= {COPIES: True, COMPANIONS: json.decode(json.encode(companions))}
     if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
         fact["data"] = data
     if kind in ROLLOUTS and observed.synced_by:

@@ -37,7 +37,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.policy.validation import replica_param
-from fleetwarden.domain.reconciliation import impact
+from fleetwarden.domain.reconciliation import effect, impact
 from fleetwarden.domain.reconciliation.ownership import not_ours
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import revisions, versions
@@ -53,6 +53,7 @@ _KEPT = (
     versions.UNPROTECTED,
     "scaling",
     impact.FACT,
+    effect.FACT,
     APPROVAL,
     AHEAD,
     REPLACES,

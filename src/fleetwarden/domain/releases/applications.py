@@ -30,6 +30,7 @@ class Member(Record, omit_defaults=True):
     behind: tuple[str, ...] = ()
     unconfirmed: str = ""  # see `ObservedService`
     copies: tuple[str, ...] = ()  # the paths that its deploy would copy, unless another member copies the same place
+    companions: tuple[str, ...] = ()  # the other services that stop for its snapshot
     declares_copies: bool = False  # it names those paths itself, so it copies them in any case
     takes_snapshot: bool = True  # false if its settings switch that off, so that another member copies the servers
 

@@ -5,7 +5,7 @@ for an approval. Policy is applied afterwards, by the gate.
 """
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from enum import Enum, auto
 
 from fleetwarden.domain.actions import ActionRequest
@@ -14,7 +14,7 @@ from fleetwarden.domain.availability.judgement import is_healthy
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, rfc3339, seconds
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.protection.record import Protection, names_of
+from fleetwarden.domain.protection.record import Companion, Protection, names_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import rollback, versions
 from fleetwarden.domain.releases.applications import Application
@@ -272,7 +272,7 @@ def _with_application(facts: Facts, decision: RollBack) -> Decision:
 
 def _restores_snapshot(facts: Facts) -> str:
     """Require approval for every restore of a snapshot, since the restore sets later writes aside."""
-    return writes_at_stake(facts.copied, facts.seen)
+    return writes_at_stake(facts.copied, facts.seen, facts.members.beside(facts.service.name))
 
 
 def _snapshot_skipped(facts: Facts) -> str:
@@ -420,28 +420,30 @@ def _approval_reason(facts: Facts) -> ApprovalReason | None:
     return None
 
 
-def writes_at_stake(copied: Release, seen: ObservedService) -> str:
-    """Return what an approver loses by restoring the snapshot that was taken before the release `copied`."""
+def writes_at_stake(copied: Release, seen: ObservedService, others: Sequence[str] = ()) -> str:
+    """Return what an approver loses by restoring the snapshot that was taken before the release `copied`.
+
+    `others` are the members that go back too.
+    """
     minutes = math.ceil(seconds(seen.observed_at - copied.stopped_at) / 60)
     taken = f"{rfc3339(copied.stopped_at)}, {minutes} min before this request"
-    text = f"it restores the snapshot of {taken}, and sets aside every write since"
-    return "; ".join((text, *limits_of_restore(copied), *_other_images(copied, seen)))
-
-
-def limits_of_restore(copied: Release) -> list[str]:
-    """Say what a restore of the snapshot from before this release does not bring back."""
-    return [f"{names_of(copied.gaps)} had no copy, and is not restored"] if copied.gaps else []
-
-
-def _other_images(copied: Release, seen: ObservedService) -> list[str]:
-    """Name each server whose image has changed since the snapshot, and so may not read the snapshot's files."""
-    before = {each.service: each for each in (copied.protection or Protection()).companions if each.is_server}
-    changed = (each for each in (seen.protection or Protection()).companions if each.service in before)
-    return [
+    clauses = [f"it restores the snapshot of {taken}, and sets aside every write since"]
+    if others:
+        clauses.append(f"it takes back {', '.join(others)} too")
+    if copied.gaps:
+        clauses.append(f"{names_of(copied.gaps)} had no copy, and is not restored")
+    before, now = ((each or Protection()).companions for each in (copied.protection, seen.protection))
+    clauses += [
         f"{each.service} now has another image ({abbreviated(each.image)}), and may not read the snapshot's files"
-        for each in changed
-        if each.image_id != before[each.service].image_id
+        for each in changed_servers(before, now)
     ]
+    return "; ".join(clauses)
+
+
+def changed_servers(copied: Iterable[Companion], present: Iterable[Companion]) -> list[Companion]:
+    """Return each server whose image has changed since the snapshot, and so may not read the snapshot's files."""
+    images = {each.service: each.image_id for each in copied if each.is_server}
+    return [each for each in present if images.get(each.service, each.image_id) != each.image_id]
 
 
 def _protected(facts: Facts) -> list[ObservedInstance]:

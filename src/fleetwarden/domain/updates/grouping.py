@@ -147,6 +147,7 @@ def _ordered(members: Sequence[Candidate], fleet: Fleet, new_key: Callable[[], s
             stepped=each.follower.service.capabilities.stepped,
             unconfirmed=each.follower.observed.unconfirmed or own_risks(each),
             copies=each.protection.own_paths,
+            companions=tuple(companion.name for companion in each.protection.companions),
             takes_snapshot=each.protection.uncopied not in (Cause.SWITCHED_OFF, Cause.REVERSIBLE),
             declares_copies=_declares_paths(each),
         )

@@ -88,25 +88,32 @@ def essentials(request: Item) -> list[tuple[str, str]]:
     """The facts that decide a request, each with its term."""
     evidence, is_deploy = request["evidence"], request["kind"] == Kind.DEPLOY
     impact = evidence["impact"] if isinstance(evidence.get("impact"), Mapping) else {}
-    members = evidence.get("application", {}).get("members", ()) if is_deploy else ()
-    is_outage = is_deploy and impact.get("fewest_ready") == 0 and evidence.get("ready")
+    effect = {term.capitalize(): text for term, text in request["effect"].items()}
+    is_outage = is_deploy and impact.get("fewest_ready") == 0 and evidence.get("ready") and "Stops" not in effect
     facts = {
         "Change": change(request),
-        "With": ", ".join(each["name"] for each in members if each["name"] != request["target"]),
-        "Impact": "" if is_deploy else impact_in(evidence),
+        "Impact": "" if is_deploy or "Kept" in effect else impact_in(evidence),
         "Outage": "no replica stays ready during the deploy" if is_outage else "",
-        "Data": impact.get("data"),
+        **effect,
         "Lasts": impact.get("lasts"),
-        "Risk": evidence.get("approval") or (is_deploy and evidence.get("unconfirmed")),
+        "Risk": _risk(request),
     }
     return [(term, str(text)) for term, text in facts.items() if text]
+
+
+def _risk(request: Item) -> str:
+    """Why a request requires approval whatever its tier. The risk of a restore is in the lines of its effect."""
+    evidence = request["evidence"]
+    if "kept" in request["effect"]:
+        return ""
+    return str(evidence.get("approval") or (request["kind"] == Kind.DEPLOY and evidence.get("unconfirmed")) or "")
 
 
 def circumstances(request: Item, dependants: Sequence[str]) -> list[tuple[str, str]]:
     """The further facts of a request, for the page that shows only requests."""
     evidence = request["evidence"]
     facts = {
-        "Impact": impact_in(evidence) if request["kind"] == Kind.DEPLOY else "",
+        "Impact": impact_in(evidence) if request["kind"] == Kind.DEPLOY or "kept" in request["effect"] else "",
         "Dependants": f"{listed(dependants)} depend{'' if dependants[1:] else 's'} on it" if dependants else "",
         "Now": "" if evidence.get("status") == "up" else seen_in_words(evidence),
     }

@@ -19,6 +19,7 @@ from fleetwarden.app.auth.sessions import Session
 from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import Conflict, FleetError, StoreUnavailable
 from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.reconciliation.effect import Effect
 from fleetwarden.domain.releases.names import named
 from fleetwarden.domain.sentences import listed
 from fleetwarden.presentation.labels import counted
@@ -269,8 +270,12 @@ def _propose(request: Request, caller: Caller, form: Form) -> Followed:
         now = plane.proposing.preview(caller, **action, break_glass=break_glass)["params"]
         if {name: value for name, value in now.items() if value} != previewed:
             raise Conflict("Nothing was done: the rollback would now go elsewhere", hint="read its preview again")
+    try:
+        shown = msgspec.json.decode(form.get("shown", "null"), type=Effect | None)
+    except msgspec.DecodeError as error:
+        raise Malformed("the form names no effect", hint="nothing was changed") from error
     result = plane.proposing.propose(
-        caller, **action, reason=_reason(form), key=form.get("key"), break_glass=break_glass
+        caller, **action, reason=_reason(form), key=form.get("key"), break_glass=break_glass, shown=shown
     )
     if result["decision"] == "deny":
         raise FleetError(f"Nothing was done: {result['reason']}")

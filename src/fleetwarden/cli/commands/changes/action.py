@@ -200,6 +200,8 @@ def _show(call: Call, proposed: dict[str, Any], short: Callable[[str], str], *, 
         return
     if proposed.get("impact"):
         screen.line(f"impact: {short(proposed['impact'])}", indent=2)
+    for term, text in proposed.get("effect", {}).items():
+        screen.line(f"{term}: {call.words(text)}", indent=2)
     if proposed.get("lasts"):
         screen.line(f"lasts: {proposed['lasts']}", indent=2)
     if proposed["held"]:

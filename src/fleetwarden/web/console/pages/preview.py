@@ -1,5 +1,6 @@
 """The preview of an action: its choices, its impact and policy's verdict, and the one button that confirms it."""
 
+import json
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -8,7 +9,9 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
+from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.images import digest_in
+from fleetwarden.domain.reconciliation import effect
 from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.labels import act
 from fleetwarden.web.api.errors import status_of
@@ -61,6 +64,10 @@ def preview(visit: Visit) -> Values:
     choices = _choices(visit, service, action, shown)
     carried = [each for each in _CARRIED if fields.get(each) and not (each == "definition" and "revisions" in choices)]
     carried += ["version"] if fields.get("version") and not choices.keys() & {"image", "revisions"} else []
+    if values["preview"] and (copied_at := values["preview"]["evidence"].get(effect.FACT, {}).get("copied_at")):
+        # A copy is finished some time after its data was stopped, and the dialog gives only one of the two times.
+        values["restores_at"] = values["restores_at"] and rfc3339(copied_at)
+        choices |= {"copied_at": rfc3339(copied_at)} if "data" in choices else {}
     return values | {"choices": choices, "carried": {each: fields[each] for each in carried}}
 
 
@@ -179,6 +186,7 @@ def _confirmation(visit: Visit, action: Action, found: Item, *, alone: bool) -> 
     verb = "Update" if given.get("update") else "Restore" if "snapshot" in given else act(found["kind"]).capitalize()
     label = "Request approval" if waits else "Break glass" if break_glass else verb
     fields |= {"kind": found["kind"], "key": found["key"], "approve": "yes" * alone, "break_glass": "yes" * break_glass}
+    fields["shown"] = json.dumps(found["evidence"].get(effect.FACT, {}))
     fields |= {"data": given.get("data", ""), "update": "yes" * bool(given.get("update"))}
     # The default rollback takes its application along, which one that names its version may not.
     fields["as_default"] = "yes" * (found["kind"] == Kind.ROLLBACK and not given.keys() & {"version", "definition"})

@@ -1,0 +1,27 @@
+"""Compute the effect of a request from the stored releases and overrides."""
+
+from fleetwarden.controllers.state.overrides import may_pin, replaced_by_pin
+from fleetwarden.domain.actions import ActionRequest
+from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.reconciliation.effect import Effect, of_rollout, with_effect
+from fleetwarden.domain.releases.applications import application_of
+from fleetwarden.domain.releases.versions import ROLLOUTS
+from fleetwarden.ports.stores import Tx
+
+
+def effect_of(tx: Tx, request: ActionRequest, service: Service | None) -> Effect | None:
+    """Return None for a request that can do no more than its kind and parameters say."""
+    if service is None:
+        return None
+    if request.kind in ROLLOUTS:
+        application = application_of(request)
+        return of_rollout(request, tx.releases.these(application.names if application else [request.target]))
+    if not may_pin(request):
+        return None
+    override = replaced_by_pin(tx, request, service)
+    return Effect(ends_override_of="" if override is None or override.by == request.requested_by else override.by)
+
+
+def with_present_effect(tx: Tx, request: ActionRequest, service: Service | None) -> ActionRequest:
+    effect = effect_of(tx, request, service)
+    return request if effect is None else with_effect(request, effect)
