@@ -74,11 +74,15 @@ class RawLog:
     `times` has the platform's RFC 3339 time for each line, or is empty. `too_large` means that `LOG_BYTES_MAX` has cut
     the beginning off. `secrets` returns the variables to mask in the given lines, besides `env`, or None if they cannot
     all be read. `problem` is why the log could not be read.
+
+    A log without times can be followed if it has `positions`: for each line, a text that identifies the line in later
+    reads too, or "" while the line is unfinished.
     """
 
     replica: InstanceEvidence
     lines: Sequence[str] = ()
     times: Sequence[str] = ()
+    positions: Sequence[str] = ()
     too_large: bool = False
     env: Mapping[str, str] = field(default_factory=dict)
     secrets: Callable[[Sequence[str]], Mapping[str, str] | None] = lambda _: {}

@@ -55,7 +55,17 @@ def test_a_signal_keeps_the_peak_of_each_interval():
     track = trends._Track()
     for at, jobs in ((0, 41), (5, 174), (10, 90), (31, 41), (62, 41)):
         track.record(at, {"jobs": jobs})
-    assert [sample for _, sample in track.buffered] == [(0, 41), (5, 174), (31, 41)]
+    assert [sample for _, sample in track.buffered] == [(0, 41), (5, 174), (10, 90), (31, 41)]
+
+
+def test_the_fall_of_a_signal_is_drawn_before_the_scale_down_that_it_causes():
+    track = trends._Track()
+    for at, jobs, replicas in ((0, 20, 1), (5, 900, 1), (10, 900, 4), (15, 20, 4), (25, 20, 1), (60, 20, 1)):
+        track.record(at, {"replicas": replicas, "jobs": jobs})
+    assert trends._by_series(track.buffered) == {
+        "jobs": [(0, 20), (5, 900), (15, 20)],
+        "replicas": [(0, 1), (10, 4), (25, 1)],
+    }
 
 
 def test_a_strip_shows_outages_and_releases_but_no_planned_restart():

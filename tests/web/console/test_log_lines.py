@@ -20,7 +20,7 @@ def test_a_search_finds_every_match_in_megabytes_of_output(tmp_path):
     levels = ["error" if number in (500, 2900) else "info" for number in range(3000)]
     (path := tmp_path / "log").write_text("".join(json.dumps({"level": e, "x": "y" * 3000}) + "\n" for e in levels))
     lines, cut = tail(path, LINES_SEARCHED + 1, LOG_BYTES_MAX)
-    found = shown(lines, "ERROR")
+    found = shown([line.text for line in lines], "ERROR")
     assert (len(lines), cut, len(found.lines), found.has_earlier, found.problems) == (3000, False, 2, False, [])
 
 

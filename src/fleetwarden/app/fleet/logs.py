@@ -4,13 +4,15 @@ Replicas are read one at a time, so memory is bounded by one log. A search masks
 compares again after masking, so it cannot confirm a secret. Services on other hosts are refused.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from itertools import islice
+import heapq
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice, starmap
+from operator import itemgetter
 from typing import NamedTuple
 
 from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.cluster import ClusterPeers
-from fleetwarden.app.fleet.log_filters import candidates, first_since
+from fleetwarden.app.fleet.log_filters import candidates, first_after, first_since, leading_time, positions_of
 from fleetwarden.app.serializers import Item
 from fleetwarden.controllers.observation.capture import BYTES_MAX, INSTANCES_MAX, LINES_MAX, CaptureCollector
 from fleetwarden.domain.errors import NotFound, Refused
@@ -28,6 +30,7 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.evidence import LOG_BYTES_MAX, InstanceEvidence, LogQuery, LogReader, RawLog
 
 LINES_SEARCHED = 5000
+LINES_FOLLOWED = 1000  # the first read of a replica that is followed; if more are new, it is read again
 _NO_TIMES = "the time filter does not apply, since its lines begin with no ISO 8601 time"
 
 
@@ -35,12 +38,14 @@ class Line(NamedTuple):
     """`at` is the platform's time or "". `cut` counts the characters that are left out at the end of `text`.
 
     `coloured` is the text with the program's colour codes, or "" if it has none or anything in the line was masked.
+    `position` identifies the line in a later read. It is "" if the line is unfinished, or its log has no positions.
     """
 
     at: str
     text: str
     coloured: str
     cut: int
+    position: str
 
 
 class ReplicaLog(NamedTuple):
@@ -116,6 +121,29 @@ class ReplicaLogs:
         logs = self._captured(service, query) if reader is None else reader.read_logs(service, query)
         return (_shown(service, each, query, contains, lines_max) for each in logs)
 
+    def following(
+        self, caller: Caller, name: str, after: Mapping[str, str], *, replica: str = ""
+    ) -> Iterator[ReplicaLog]:
+        """Yield each replica's lines after its position in `after`. `has_earlier` then means that some were missed.
+
+        Raises like `read`.
+        """
+        service = self._service(caller, name)
+        if (reader := self._reader_of(service)) is None:
+            return self.read(caller, name, LINES_MAX, replica=replica)
+
+        def news(log: RawLog) -> ReplicaLog:
+            position = after.get(log.replica.id)
+            first = first_after(log, position) if position else None
+            if first is None and len(log.lines) > LINES_FOLLOWED:
+                log = next(reader.read_logs(service, LogQuery(lines_max=LINES_SEARCHED, replica=log.replica.id)), log)
+                first = first_after(log, position) if position else None
+            count = min(len(log.lines) - (first or 0), LINES_SEARCHED)
+            shown = _shown(service, log, LogQuery(lines_max=count), "", count)
+            return shown._replace(has_earlier=first is None and (shown.has_earlier or log.too_large))
+
+        return map(news, reader.read_logs(service, LogQuery(lines_max=LINES_FOLLOWED, replica=replica)))
+
     def _captured(self, service: Service, query: LogQuery) -> list[RawLog]:
         """Read the logs of a substrate that is only a source of evidence."""
         logs = []
@@ -141,6 +169,21 @@ class ReplicaLogs:
                 else "query the plane of that host; its FLEET_PUBLIC_URL would give a link",
             )
         return service
+
+
+def in_time_order(logs: Sequence[ReplicaLog]) -> Iterator[tuple[Micros, int, Line]]:
+    """Merge the replicas' lines, each with its time and the index of its log. A replica's own order never changes.
+
+    Without a platform's time, a line has the one that it begins with, or else that of the line before it, or else 0.
+    """
+
+    def timed(place: int, log: ReplicaLog) -> Iterator[tuple[Micros, int, Line]]:
+        at = 0
+        for line in log.lines:
+            at = leading_time(line.at or line.text) or at
+            yield at, place, line
+
+    return heapq.merge(*starmap(timed, enumerate(logs)), key=itemgetter(0))
 
 
 def _shown(service: Service, log: RawLog, query: LogQuery, contains: str, lines_max: int) -> ReplicaLog:
@@ -170,12 +213,13 @@ def _masked(service: Service, log: RawLog, places: Sequence[int], problems: list
     if secrets is None:
         problems.append("its secrets cannot be read, so every word that could be one is masked")
         texts = harmless_words(texts, (service.name, log.replica.id, log.replica.version))
-    lines = []
+    lines, positions = [], positions_of(log)
     for place, text in zip(places, texts, strict=True):
         written = log.lines[place]
         plain = without_colours(written)
         coloured = written if written != plain == text else ""
-        lines.append(Line(log.times[place] if log.times else "", text, coloured, max(0, len(plain) - LONG_LINE_MAX)))
+        at, position = log.times[place] if log.times else "", positions[place] if positions else ""
+        lines.append(Line(at, text, coloured, max(0, len(plain) - LONG_LINE_MAX), position))
     return lines
 
 

@@ -3,7 +3,8 @@
 A value is recorded when it changes, and repeated every six hours, so an idle fleet causes almost no writes. Counts are
 recorded by the plane that reconciles the service, and signals by the one that scales it. Samples are buffered, and
 appended to the store as at most one row per service in five minutes. Of a signal, the peak and the last value of each
-30 s are kept. Long-term history belongs in Prometheus.
+30 s are kept, and its value at each change of the counts, so that the chart shows the load behind a decision.
+Long-term history belongs in Prometheus.
 """
 
 import math
@@ -42,27 +43,40 @@ Values = dict[str, float | None]
 
 @dataclass(slots=True)
 class _Track:
-    """One service's latest sample of each series, each signal's peak since then, and what is not stored yet."""
+    """One service's latest sample of each series, each signal's changes since then, and what is not stored yet."""
 
     last: dict[str, Sample] = field(default_factory=dict)
-    peaks: dict[str, Sample] = field(default_factory=dict)
+    unstored: dict[str, list[Sample]] = field(default_factory=dict)
     buffered: deque[tuple[str, Sample]] = field(default_factory=lambda: deque(maxlen=BUFFERED_MAX))
     stored_at: float = -math.inf
 
     def record(self, now: float, values: Values) -> None:
         self.last = {series: sample for series, sample in self.last.items() if series in values}
+        self.unstored = {series: changes for series, changes in self.unstored.items() if series in values}
+        is_scaled = any(values[series] != self.last[series][1] for series in COUNTS if series in self.last)
         for series, value in values.items():
             at, before = self.last.get(series, (-math.inf, None))
-            if series not in COUNTS and now - at < SIGNAL_EVERY_S:
-                highest = self.peaks.get(series, (at, before))[1]
-                if value is not None and (highest is None or value > highest):
-                    self.peaks[series] = now, value
-                continue
-            if (peak := self.peaks.pop(series, None)) is not None:
-                self.buffered.append((series, peak))
-            if peak or value != before or (value is not None and now - at >= REPEAT_S):
+            unstored = self.unstored.setdefault(series, [])
+            if value != (unstored[-1][1] if unstored else before):
+                unstored.append((now, value))
+            if series in COUNTS or is_scaled or now - at >= SIGNAL_EVERY_S:
+                self._keep(series, now)
+            if value is not None and now - self.last.get(series, (now, None))[0] >= REPEAT_S:
                 self.last[series] = now, value
                 self.buffered.append((series, (now, value)))
+
+    def _keep(self, series: str, now: float) -> None:
+        """Buffer the peak among the series' changes, the fall from that peak and the last change, each at its time."""
+        if not (changes := self.unstored.pop(series)):
+            return
+        peak = max(range(len(changes)), key=lambda place: changes[place][1] or 0)
+        kept = dict.fromkeys((*changes[peak : peak + 2], changes[-1]))
+        self.buffered.extend((series, sample) for sample in kept)
+        self.last[series] = now, changes[-1][1]
+
+    def pending(self) -> list[tuple[str, Sample]]:
+        """The changes that are not buffered yet."""
+        return [(series, sample) for series, changes in self.unstored.items() for sample in changes]
 
 
 class Trends:
@@ -110,8 +124,8 @@ class Trends:
         now = self._now()
         with self._lock:
             for track in self._tracks.values():
-                track.buffered.extend([*track.peaks.items(), *((series, (now, None)) for series in track.last)])
-                track.last, track.peaks = {}, {}
+                track.buffered.extend([*track.pending(), *((series, (now, None)) for series in track.last)])
+                track.last, track.unstored = {}, {}
         self._flush(0)
 
     def of(self, caller: Caller, name: str, span_s: int = SPAN_S) -> dict[str, list[Sample]]:
@@ -125,7 +139,7 @@ class Trends:
                 self._viewed.popitem(last=False)
             track = self._tracks.setdefault(name, _Track())
             track.record(now, self._own(name))
-            found = _by_series([*track.buffered, *track.peaks.items()])
+            found = _by_series([*track.buffered, *track.pending()])
         for segment in self._store.read(lambda tx: tx.charts.of(name, int((now - KEPT_S) * SECOND))):
             for series, samples in segment.series.items():
                 found[series] += samples

@@ -21,6 +21,7 @@ from fleetwarden.web.console.visit import Values, Visit
 
 type Reader = Callable[[Visit], Values | Response]
 FOLLOW = "follow"  # in an address: the id of the request whose progress the page shows
+AFTER = "after"  # in the address of a log's live update: the positions of the lines that the page has
 ZONE_COOKIE = "fleetwarden_zone"  # set by `times.js`, so that days begin at the reader's midnight
 FREEZES_NAMED = 3
 
@@ -33,7 +34,7 @@ def page(place: str, template: str, read: Reader) -> Callable[[Request], Respons
 
     def show(request: Request) -> Response:
         here = quote(request.scope["path"])
-        filters = {name: value for name, value in request.query_params.items() if name != FOLLOW}
+        filters = {name: value for name, value in request.query_params.items() if name not in (FOLLOW, AFTER)}
         back = f"{here}?{urlencode(filters)}".removesuffix("?")
         account: Values = {}
         try:

@@ -35,7 +35,9 @@ const livePage = (() => {
     if (loading) return;
     loading = true;
     const asked = edition;
-    const fresh = await load(location.href);
+    const address = new URL(location.href);
+    document.dispatchEvent(new CustomEvent("fetching", { detail: address }));
+    const fresh = await load(address);
     loading = false;
     if (fresh && fresh.status < 500 && asked === edition) {
       if (!fresh.live || fresh.status >= 400) return location.reload(); // the session has ended, or the service is gone

@@ -6,7 +6,9 @@ depend on its size.
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from io import BytesIO
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,6 +21,13 @@ from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import LOG_BYTES_MAX, READ_BYTES_MAX, InstanceEvidence, LogQuery, RawLog
 
 _BLOCK_BYTES = 1 << 16
+
+
+class FileLine(NamedTuple):
+    """`position` is made of the line's offset in its file, which rotation keeps. It is "" for an unfinished line."""
+
+    text: str
+    position: str
 
 
 class ProcessEvidence:
@@ -52,7 +61,8 @@ class ProcessEvidence:
             lines, cut = self._lines(service, slot.index, query.lines_max + 1, LOG_BYTES_MAX)
             return RawLog(
                 replica=self._replica(slot),
-                lines=lines,
+                lines=[line.text for line in lines],
+                positions=[line.position for line in lines],
                 too_large=cut and len(lines) <= query.lines_max,
                 env=variables,
                 secrets=lambda shown: self._secrets.earlier_in(service.name, shown, variables),
@@ -63,7 +73,8 @@ class ProcessEvidence:
     def _one(
         self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
-        written, cut = self._lines(service, slot.index, lines_max, READ_BYTES_MAX)
+        found, cut = self._lines(service, slot.index, lines_max, READ_BYTES_MAX)
+        written = [line.text for line in found]
         earlier = self._secrets.earlier_in(service.name, written, variables)
         lines, more = redacted_tail(written, {**variables, **earlier}, lines_max, bytes_max)
         return replace(self._replica(slot), lines=lines, cut=cut or more, unmasked=unmasked_tail(written, len(lines)))
@@ -80,18 +91,19 @@ class ProcessEvidence:
             ended="" if leader is not None else self._supervisor.how_ended(slot),
         )
 
-    def _lines(self, service: Service, index: int, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
+    def _lines(self, service: Service, index: int, lines_max: int, bytes_max: int) -> tuple[list[FileLine], bool]:
         """The last lines of the log and its backups, and whether there are more."""
-        lines: tuple[str, ...] = ()
+        lines: list[FileLine] = []
         for path in self._logs.with_backups(service.name, index):
-            older, cut = tail(path, lines_max - len(lines), bytes_max - sum(len(line.encode()) + 1 for line in lines))
+            used = sum(len(line.text.encode()) + 1 for line in lines)
+            older, cut = tail(path, lines_max - len(lines), bytes_max - used)
             lines = older + lines
             if cut:
                 return lines, True
         return lines, False
 
 
-def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], bool]:
+def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[list[FileLine], bool]:
     """The last whole lines of a file, oldest first, and whether there is more; nothing for one that cannot be read.
 
     At most `lines_max` lines in `bytes_max` bytes; a single line that is longer keeps its end.
@@ -107,9 +119,16 @@ def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[tuple[str, ...], b
                 blocks.append(file.read(end - begin))
                 newlines += blocks[-1].count(b"\n")
     except OSError:
-        return (), False
-    lines = b"".join(reversed(blocks)).decode("utf-8", errors="replace").splitlines()
+        return [], False
+    lines = list(_lines_of(b"".join(reversed(blocks)), begin))
     if begin > 0 and len(lines) > 1:
         lines = lines[1:]  # the first one is half a line
     kept = lines[-lines_max:] if lines_max > 0 else []
-    return tuple(kept), begin > 0 or len(kept) < len(lines)
+    return kept, begin > 0 or len(kept) < len(lines)
+
+
+def _lines_of(content: bytes, offset: int) -> Iterator[FileLine]:
+    for written in BytesIO(content):
+        for part, text in enumerate(written.decode(errors="replace").splitlines()):  # such as at a carriage return
+            yield FileLine(text, f"{offset}.{part}" if written.endswith(b"\n") else "")
+        offset += len(written)

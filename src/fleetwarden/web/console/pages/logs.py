@@ -1,17 +1,18 @@
 """A service's logs: a window that follows them, a search, and a download."""
 
-from collections.abc import Iterable, Iterator, Sequence
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
+import msgspec
 from fastapi.responses import StreamingResponse
 from markupsafe import Markup
 
-from fleetwarden.app.fleet.logs import LINES_SEARCHED, ReplicaLog
-from fleetwarden.domain.errors import Refused, Retryable, StoreUnavailable
-from fleetwarden.presentation.times import parsed
+from fleetwarden.app.fleet.logs import LINES_SEARCHED, ReplicaLog, in_time_order
+from fleetwarden.domain.errors import Misconfigured, Refused, Retryable, StoreUnavailable
 from fleetwarden.web.console.browser import describe_error
-from fleetwarden.web.console.frame import attachment
+from fleetwarden.web.console.frame import AFTER, attachment
 from fleetwarden.web.console.log_lines import html_of
 from fleetwarden.web.console.pages.heading import heading
 from fleetwarden.web.console.visit import Values, Visit
@@ -21,10 +22,14 @@ MATCHES_SHOWN = 2000
 SHARE_MIN = 10
 REPLICAS_SHOWN = 32
 COLOURS = 6
+MERGED_MAX = 32 << 20  # characters of a download that are in memory at once
 
 
 class Row(NamedTuple):
-    """`label` is the replica's short name, and `colour` the number of its colour."""
+    """`label` is the replica's short name, and `colour` the number of its colour.
+
+    `order` is its time in microseconds, or 0. A row that `is_provisional` is sent again by the next read.
+    """
 
     replica: str
     label: str
@@ -32,6 +37,9 @@ class Row(NamedTuple):
     at: str
     html: Markup
     cut: int
+    order: int
+    is_provisional: bool
+    follows_gap: bool
 
 
 def window(visit: Visit) -> Values:
@@ -41,10 +49,13 @@ def window(visit: Visit) -> Values:
     total = LINES_SEARCHED if is_whole else MATCHES_SHOWN if found else LINES_SHOWN
     share = max(SHARE_MIN, total // (1 if only else max(1, min(len(replicas), REPLICAS_SHOWN))))
     logs: list[ReplicaLog] = []
-    problems = []
-    if not (elsewhere := visit.plane.logs.elsewhere(visit.caller, name)):
+    problems, after, service_logs = [], _positions(visit), visit.plane.logs
+    if not (elsewhere := service_logs.elsewhere(visit.caller, name)):
         try:
-            read = visit.plane.logs.read(visit.caller, name, share, contains=found, replica=only)
+            if after is None:
+                read = service_logs.read(visit.caller, name, share, contains=found, replica=only)
+            else:
+                read = service_logs.following(visit.caller, name, after, replica=only)
             logs = list(islice(read, REPLICAS_SHOWN))
         except StoreUnavailable:
             raise
@@ -53,11 +64,12 @@ def window(visit: Visit) -> Values:
     problems += [f"Replica {log.replica.id}: {problem}." for log in logs for problem in log.problems]
     if len(logs) == REPLICAS_SHOWN < len(replicas):
         problems.append(f"Only {REPLICAS_SHOWN} of {len(replicas)} replicas are shown. Choose one, or download all.")
-    rows = _rows(logs, found)
+    rows = _rows(logs, found, is_sequel=after is not None)
     return values | {
         "elsewhere": elsewhere,
         "replicas": list(dict.fromkeys([*replicas, *filter(None, [only])])),
         "rows": rows,
+        "after": json.dumps(_last_positions(logs, after or {}), separators=(",", ":")),
         "names_replicas": len(logs) > 1,
         "has_times": any(row.at for row in rows),
         "follows": not (found or is_whole or elsewhere),
@@ -78,16 +90,38 @@ def _range(logs: Sequence[ReplicaLog], share: int, count: int, *, is_search: boo
     return f"{count:,} {'match' if count == 1 else 'matches'} {searched}."
 
 
-def _rows(logs: Sequence[ReplicaLog], found: str) -> list[Row]:
-    """Merge the replicas' lines by time. Without times, one replica follows the other."""
-    rows = [
-        Row(log.replica.id, _label(log), place % COLOURS, line.at, html_of(line.text, line.coloured, found), line.cut)
-        for place, log in enumerate(logs)
-        for line in log.lines
+def _positions(visit: Visit) -> dict[str, str] | None:
+    """By replica, the position of the last line that the page has. None for a page's first load."""
+    try:
+        return msgspec.json.decode(visit.text(AFTER) or "null", type=dict[str, str] | None)
+    except msgspec.DecodeError as error:
+        raise Misconfigured(f"invalid {AFTER}: expected the positions that the page has given") from error
+
+
+def _last_positions(logs: Sequence[ReplicaLog], before: Mapping[str, str]) -> Mapping[str, str]:
+    """The positions to go on from. A read that has failed leaves them as they were."""
+    positions = {}
+    for log in logs:
+        finished = (line.position for line in reversed(log.lines) if line.position)
+        positions[log.replica.id] = next(finished, before.get(log.replica.id, ""))
+    return positions or before
+
+
+def _rows(logs: Sequence[ReplicaLog], found: str, *, is_sequel: bool) -> list[Row]:
+    return [
+        Row(
+            replica=logs[place].replica.id,
+            label=_label(logs[place]),
+            colour=place % COLOURS,
+            at=line.at,
+            html=html_of(line.text, line.coloured, found),
+            cut=line.cut,
+            order=order,
+            is_provisional=not line.position,
+            follows_gap=is_sequel and logs[place].has_earlier and line is logs[place].lines[0] and bool(line.position),
+        )
+        for order, place, line in in_time_order(logs)
     ]
-    if len(logs) > 1 and all(row.at for row in rows):
-        rows.sort(key=lambda row: time.timestamp() if (time := parsed(row.at)) else 0)
-    return rows
 
 
 def _label(log: ReplicaLog) -> str:
@@ -102,12 +136,24 @@ def download(visit: Visit) -> StreamingResponse:
 
 
 def _text(name: str, logs: Iterable[ReplicaLog]) -> Iterator[str]:
-    """Yield one replica at a time. A line in brackets says what is left out."""
+    """Merge as many replicas at a time as fit in memory, which is usually all."""
+    batch, size = list[ReplicaLog](), 0
     for log in logs:
-        replica = f"{name}#{log.replica.id}"
+        batch.append(log)
+        size += sum(len(line.text) for line in log.lines)
+        if size >= MERGED_MAX:
+            yield _merged(name, batch)
+            batch, size = [], 0
+    yield _merged(name, batch)
+
+
+def _merged(name: str, logs: Sequence[ReplicaLog]) -> str:
+    """A line in brackets says what is left out."""
+    lines = []
+    for log in logs:
         notes = [*log.problems, *([f"only its last {LINES_SEARCHED:,} lines are here"] if log.has_earlier else [])]
-        lines = [f"({replica}: {note})\n" for note in notes]
-        for line in log.lines:
-            cut = f" ({line.cut:,} more characters)" if line.cut else ""
-            lines.append(f"{replica} {line.at and f'{line.at} '}{line.text}{cut}\n")
-        yield "".join(lines)
+        lines += [f"({name}#{log.replica.id}: {note})\n" for note in notes]
+    for _, place, line in in_time_order(logs):
+        cut = f" ({line.cut:,} more characters)" if line.cut else ""
+        lines.append(f"{name}#{logs[place].replica.id} {line.at and f'{line.at} '}{line.text}{cut}\n")
+    return "".join(lines)
