@@ -128,7 +128,8 @@ def test_a_restored_revision_that_hangs_is_not_taken_for_the_failed_one():
 def test_the_writes_at_stake_precede_every_way_to_approve_a_restore():
     with released(application(snapshot=True), "quits") as (world, user):
         page = message(world, "Approve the rollback")
-        for shown in (page["text"], user.open("/"), world.command("incidents", "show", page["incident"])[1]):
+        assert "Later writes are kept in a separate copy" in user.open("/").partition("Approve the rollback")[0]
+        for shown in (page["text"], world.command("incidents", "show", page["incident"])[1]):
             assert "sets aside every write since" in shown.partition("Approve the rollback")[0], shown
         shown = world.command("approvals")[1]
         assert (shown.count("sets aside every write since"), "version 1.0" in shown) == (1, True), shown
