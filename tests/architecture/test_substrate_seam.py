@@ -15,6 +15,7 @@ ALLOWED = (
     "domain/fleet.py",  # ProcessSpec and Service.process
     "app/plugins/substrates.py",  # the list of built-in providers
     "app/uninstall.py",  # assembles a command that exists only for Docker
+    "app/storage/docker_state.py",  # migrates a stored format that exists only for Docker
     "app/settings/validators.py",  # the values of FLEET_ACTUATOR
 )
 PACKAGES = tuple(f"fleetwarden.adapters.substrates.{name}" for name in BUILT_IN)

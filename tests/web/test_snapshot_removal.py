@@ -36,7 +36,11 @@ def roles_that_remove(world):
     def removes(role):
         keeper, gate = Keeper(), CommandGate(world.store, world.configuration)
         operations = SnapshotOperations(
-            lambda: world.configuration.current().fleet, lambda _: keeper, gate, world.plane.components.protection
+            world.store,
+            lambda: world.configuration.current().fleet,
+            lambda _: keeper,
+            gate,
+            world.plane.components.protection,
         )
         try:
             operations.remove(world.plane.authenticate(world.secrets[role]), "app", "s1")

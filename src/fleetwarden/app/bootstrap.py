@@ -68,6 +68,7 @@ from fleetwarden.app.offline import configuration_of
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import injected, readable
 from fleetwarden.app.settings import Settings, evidence_age_s
+from fleetwarden.app.storage.docker_state import import_docker_state
 from fleetwarden.app.storage.high_water import HighWaterMark
 from fleetwarden.app.storage.joining import join_store
 from fleetwarden.app.storage.operations import EpochOperations, open_migrated
@@ -185,6 +186,7 @@ class Plane:
         self._join_cluster()
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         self._fleet_id = fleet_id(settings, self.store, self.ids)
+        import_docker_state(self.store, settings.fleet_data_dir)
         self._substrates = built = substrates.Substrates(settings, self._time, self._fleet_id, self._ended)
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())

@@ -15,8 +15,10 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.cluster import FOLDER_FILE
 from fleetwarden.app.settings import Settings
 from fleetwarden.app.storage.data_dir import Announcement, database_file, prepare_data_folder, running_plane
+from fleetwarden.app.storage.docker_state import import_docker_state
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.controllers.cluster.retirement import retire
+from fleetwarden.controllers.state.snapshots import unrestored_snapshots
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.ports.stores import Store
 
@@ -58,11 +60,13 @@ def stopped_installation(settings: Settings, endpoint: str | None, tls: str, ima
             stack.callback(Announcement(settings, None, SystemClock()).release)
         if file is None or file.exists():
             store = stack.enter_context(closing(Storage(settings, SystemClock()).open()[0]))
+            import_docker_state(store, settings.fleet_data_dir)
             _require_no_update(store, settings.fleet_host)
         endpoint = endpoint or LOCAL
         engine = stack.enter_context(closing(Engine({**os.environ, **settings.client_variables}, endpoint, tls)))
         state = EndpointState(state_file(settings.fleet_data_dir / DockerSpec.substrate, endpoint, tls))
-        yield Installation(settings, store, Leftovers(engine, state, image))
+        unrestored = None if store is None else store.read(unrestored_snapshots)
+        yield Installation(settings, store, Leftovers(engine, state, unrestored, image))
 
 
 def _require_no_update(store: Store, host: str) -> None:

@@ -110,6 +110,14 @@ class OldCopy(StrEnum):
     STOPPED = "stopped"
 
 
+class CompanionState(StrEnum):
+    """How far the steps of a rollout may have taken its companions, such as its database server, out of service."""
+
+    RUNNING = "running"
+    STOPPED = "stopped"
+    STARTING = "starting"  # until they take connections again
+
+
 class FaultState(StrEnum):
     """States of a service's fault. A fault that has ended is deleted after a while, which resolves its incident."""
 
@@ -226,6 +234,14 @@ OLD_COPY: Lifecycle[OldCopy] = Lifecycle(
         # A step is assumed to have its effect once it is fenced. The state goes back if the step had none.
         OldCopy.DRAINED: frozenset({OldCopy.STOPPED, OldCopy.SERVING}),
         OldCopy.STOPPED: frozenset({OldCopy.DRAINED, OldCopy.SERVING}),
+    },
+)
+COMPANIONS: Lifecycle[CompanionState] = Lifecycle(
+    "companions",
+    {
+        CompanionState.RUNNING: frozenset({CompanionState.STOPPED}),
+        CompanionState.STOPPED: frozenset({CompanionState.STARTING}),
+        CompanionState.STARTING: frozenset({CompanionState.RUNNING, CompanionState.STOPPED}),
     },
 )
 LIVE_INTENTS = (_I.PROPOSED, _I.INTENT_ACCEPTED, _I.RECOVERY_PENDING)  # their action has not finished

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from enum import IntEnum, StrEnum, auto
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.lifecycles import DataState, Direction, OldCopy
+from fleetwarden.domain.lifecycles import CompanionState, DataState, Direction, OldCopy
 from fleetwarden.domain.protection.record import Place, Protection
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
@@ -80,6 +80,7 @@ class Step(Record):
     verb: Verb
     new: bool = False  # a DRAIN, STOP, SWEEP or KILL is for the new copy instead of the old one
     job: str = ""  # the name of the job or task
+    expendable: tuple[str, ...] = ()  # the ids of the snapshots that a check or a TIDY may remove, the oldest first
 
     @property
     def name(self) -> str:
@@ -154,6 +155,18 @@ class Restore(Record):
     refusal: str = ""  # why its last run, or the stop before it, could not begin
 
 
+class StoppedContainer(Record, omit_defaults=True):
+    """What a rollout needs to start a container as it was before its stop for a snapshot."""
+
+    name: str
+    is_companion: bool = False
+    was_running: bool = True
+    run: Micros = 0  # when its last run before that stop began
+    restart_policy: tuple[str, int] | None = None  # with its retries; the stop may suspend it
+    addresses: Mapping[str, str] = {}  # by network
+    ports: tuple[int, ...] = ()  # on which a server has listened
+
+
 _RESTORE_BEGUN = (DataState.RESTORING, DataState.RESTORED, DataState.ACCEPTED)
 _WRITTEN_SINCE_COPY = (DataState.RESUMED, DataState.IN_USE)
 
@@ -202,7 +215,9 @@ class Rollout(Record):
     stopped_at: Micros = 0
     quiet_until: Micros = 0  # until then, that stop does not count as an outage
     watched_at: Micros = 0  # roughly when its replicas were last viewed since that stop
-    spared: tuple[str, ...] = ()  # the snapshots that a rollback still needs, which are never pruned
+    containers: Mapping[str, StoppedContainer] = {}  # by id: its replicas and companions, stored before their stop
+    companions: CompanionState = CompanionState.RUNNING
+    locked: tuple[str, ...] = ()  # the ids of the containers that its restore keeps from starting
     restore: Restore = Restore()
 
     # Its replicas

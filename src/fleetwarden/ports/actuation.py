@@ -5,6 +5,7 @@ NotCalled. It never decides whether to act, retries or touches another target. W
 reports an unknown outcome.
 """
 
+from collections.abc import Collection
 from typing import Protocol
 
 import msgspec
@@ -76,6 +77,9 @@ class Stepper(Protocol):
 
     def view(self, call: ActuationCall, rollout: Rollout) -> View:
         """Read the replicas. Raises Retryable."""
+
+    def keep(self, running: Collection[str]) -> None:
+        """Forget what views have shown of any rollout but those with these keys."""
 
     def perform(self, call: ActuationCall, rollout: Rollout) -> Outcome:
         """Execute `rollout.step` on `rollout.replica`, with outcomes as for `actuate`.

@@ -128,7 +128,7 @@ class ObservedStepper:
     def __init__(self, stepper, steps: Steps) -> None:
         self._stepper = stepper
         self._steps = steps
-        self.view = stepper.view
+        self.view, self.keep = stepper.view, stepper.keep
 
     def perform(self, call, rollout) -> Outcome:
         self._steps.passed(f"step_{rollout.step.verb}.before")

@@ -70,6 +70,9 @@ class Connection:
         self._history.preempt("after the view")
         return view
 
+    def keep(self, running):
+        pass
+
     def perform(self, call, rollout):
         history = self._history
         history.audit_fence(self.holder, call, rollout)

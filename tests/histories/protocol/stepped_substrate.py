@@ -233,6 +233,9 @@ class SteppedSubstrate:
             leftover=new is None and (slot.spare is not None or (slot.main.draining and name != rollout.replica)),
         )
 
+    def keep(self, running):
+        pass
+
     def perform(self, call, rollout):
         with self._lock:
             if rollout.step.verb is Verb.PREPARE:

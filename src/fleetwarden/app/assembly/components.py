@@ -37,7 +37,7 @@ class Components:
         self.storms = CircuitBreakerOperations(parts.store, fleet, rules)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes, rules)
         self.protection = ProtectionOperations(parts.store, parts.sightings, rules, parts.wakes.waker(UPDATES))
-        self.snapshots = SnapshotOperations(fleet, parts.snapshot_keeper, rules, self.protection)
+        self.snapshots = SnapshotOperations(parts.store, fleet, parts.snapshot_keeper, rules, self.protection)
         self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules, parts.configuration)
         self.rollout_progress = RolloutProgress(
             parts.store, parts.configuration, parts.sightings, parts.reconciler.standing

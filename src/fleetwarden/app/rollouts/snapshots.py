@@ -8,15 +8,15 @@ from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller, Forbidden, Role, require
 from fleetwarden.app.responses import snapshots as responses
 from fleetwarden.app.updates.protection import ProtectionOperations
+from fleetwarden.controllers.state.snapshots import needed_snapshots, unrestored_snapshots
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Conflict, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import digest, rfc3339
 from fleetwarden.domain.policy.commands import mode_refusal, removal_command
 from fleetwarden.domain.releases.versions import SNAPSHOT
-from fleetwarden.domain.rollout_state import Task
-from fleetwarden.domain.rollouts.snapshots import Snapshot, snapshot_id
-from fleetwarden.ports.stores import Tx
+from fleetwarden.domain.rollouts.snapshots import Snapshot
+from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.substrates import SnapshotKeeper
 
 
@@ -25,11 +25,13 @@ class SnapshotOperations:
 
     def __init__(
         self,
+        store: Store,
         fleet: Callable[[], Fleet],
         keeper_of: Callable[[Service], SnapshotKeeper | None],
         rules: CommandGate,
         protection: ProtectionOperations,
     ) -> None:
+        self._store = store
         self._fleet, self._keeper_of, self._rules, self._protection = fleet, keeper_of, rules, protection
 
     def list(self, caller: Caller, name: str) -> responses.Snapshots:
@@ -39,7 +41,9 @@ class SnapshotOperations:
 
     def _items(self, service: Service) -> Sequence[responses.Snapshot]:
         is_container = service.capabilities.stepped and service.capabilities.adopts
-        return [_item(each) for each in (self._keeper(service).snapshots(service) if is_container else ())]
+        found = self._keeper(service).snapshots(service) if is_container else ()
+        unrestored = self._store.read(unrestored_snapshots) if found else ()
+        return [_item(each, is_unrestored=each.id in unrestored) for each in found]
 
     def keeps(self, name: str) -> bool:
         """Whether this plane can keep copies of the service's data."""
@@ -155,15 +159,12 @@ def _journal(tx: Tx, caller: Caller, name: str, snapshot: str, deed: str) -> Non
 
 def _is_needed(tx: Tx, name: str, snapshot: Snapshot) -> bool:
     """Whether a rollout or a requested rollback needs this snapshot. Other snapshots may go, to make room."""
-    requests = [each.request for each in tx.approvals.open_of(name, Kind.ROLLBACK)]
-    if (record := tx.outbox.rollout_of(name)) is not None and record.rollout is not None:
-        if snapshot.id in (*record.rollout.spared, *(snapshot_id(record.key, task) for task in Task)):
-            return True
-        requests.append(record.request)
-    return any(each.params.get(SNAPSHOT) == snapshot.id for each in requests)
+    if tx.outbox.rollout_of(name) is not None and snapshot.id in needed_snapshots(tx):
+        return True
+    return any(each.request.params.get(SNAPSHOT) == snapshot.id for each in tx.approvals.open_of(name, Kind.ROLLBACK))
 
 
-def _item(snapshot: Snapshot) -> responses.Snapshot:
+def _item(snapshot: Snapshot, *, is_unrestored: bool) -> responses.Snapshot:
     return {
         "id": snapshot.id,
         "at": rfc3339(snapshot.at) or "",
@@ -174,7 +175,7 @@ def _item(snapshot: Snapshot) -> responses.Snapshot:
         "volume": snapshot.volume,
         "size_bytes": None if snapshot.size_kb is None else snapshot.size_kb * 1024,
         "complete": snapshot.complete,
-        "unique_writes": snapshot.unique_writes,
+        "unique_writes": snapshot.unique_writes or is_unrestored,
         "occasion": snapshot.occasion.value,
         "left_out": snapshot.without_copy,
         "failure": snapshot.failure,

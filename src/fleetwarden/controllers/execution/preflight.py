@@ -32,7 +32,6 @@ from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
 from fleetwarden.controllers.state.remedies import begin_remedy
-from fleetwarden.controllers.state.snapshots import needed_snapshots
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.domain.actions import (
@@ -54,7 +53,7 @@ from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.rollback import Target, stable
-from fleetwarden.domain.releases.versions import ROLLOUTS, SUPERSEDED
+from fleetwarden.domain.releases.versions import SUPERSEDED
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
 from fleetwarden.domain.rollouts.decisions import halted
@@ -197,9 +196,7 @@ def _fence(
     releases.action_began(tx, started)
     application_turns.action_began(tx, started)
     if plan.stepped:
-        copies = request.kind in ROLLOUTS and candidate.service.capabilities.adopts
-        spared = needed_snapshots(tx, request) if copies else ()
-        rollout = steps.begun(request, returns=_returns(tx, request, candidate.service), spared=spared)
+        rollout = steps.begun(request, returns=_returns(tx, request, candidate.service))
         started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))
     for implied, basis in ruling.implied:
         charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)

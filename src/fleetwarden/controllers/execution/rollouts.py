@@ -24,6 +24,7 @@ from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state import concerns, consents
 from fleetwarden.controllers.state.application_reports import turn_of
 from fleetwarden.controllers.state.application_turns import take_turns
+from fleetwarden.controllers.state.snapshots import needed_snapshots, record_restore
 from fleetwarden.domain.actions import Kind, LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.concerns import Topic
 from fleetwarden.domain.errors import Fenced, FleetError, NotCalled, Retryable, StoreUnavailable
@@ -138,6 +139,8 @@ class RolloutController:
         """Make one pass: dispatch each rollout. `records` must have all the rollouts that this plane drives."""
         self._known = {record.seq for record in records}
         self._evidence.keep(self._known)
+        for stepper in self._steppers.values():
+            stepper.keep({record.key for record in records})
         with self._lock:
             for seq in self._last_stored.keys() - self._known - self._busy.keys():
                 del self._last_stored[seq]
@@ -294,6 +297,7 @@ class RolloutController:
             occupied=_occupied(tx, record, turn),
             unapproved=unapproved,
             accepted=None if stored.replacing else consents.for_rollout(tx, record.request),
+            needed=needed_snapshots(tx) if turn.view.data is not None and turn.view.data.stored else (),
             forbidden=bool(rollout.stopped and rollout.halt) and is_forbidden(context, record),
             revert_needs_approval=_revert_needs_approval(context, record, rollout, turn.evidence),
             application=application,
@@ -331,6 +335,7 @@ class RolloutController:
         if rollout.step is not None:
             horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
             stored = tx.outbox.roll(replace(record, rollout=rollout, idle=False, fence=fence, horizon_at=horizon_at))
+            record_restore(tx, stored)
         elif ends:
             stored = None
             end_rollout(tx, record, rollout, turn.service, self._watch_window_s, turn.view.caveat)

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_replica
-from fleetwarden.domain.lifecycles import DataState, OldCopy
+from fleetwarden.domain.lifecycles import CompanionState, DataState, OldCopy
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Rollout, Step, Verb
 from fleetwarden.domain.rollouts.decisions import (
@@ -22,6 +22,7 @@ from fleetwarden.domain.rollouts.decisions import (
     without_replacement,
 )
 from fleetwarden.domain.rollouts.retries import rejection_to_retry
+from fleetwarden.domain.rollouts.stops import with_companions
 
 UNANSWERED_MAX = 3
 
@@ -31,6 +32,10 @@ def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     rollout = replace(rollout, step=step, steps=rollout.steps + 1)
     if step.verb in (Verb.BACK_UP, Verb.START):  # these also count if the step is never settled
         return _begun_at(rollout, step.verb, now)
+    if step.verb is Verb.STOP_DATABASES:
+        return with_companions(rollout, CompanionState.STOPPED)
+    if step.verb is Verb.START_DATABASES:
+        return with_companions(rollout, CompanionState.STARTING)
     if step.verb is Verb.RESTORE:  # the old copy is put back, so the times of the earlier steps no longer apply
         return with_replacement(reverting(rollout), done_at={step.name: now})
     if step.new:  # only a revert drains or stops the new copy
@@ -148,7 +153,7 @@ def _after_cleanup(rollout: Rollout, job: str, outcome: Outcome) -> Rollout:
         rollout = replace(rollout, untidy=tuple(each for each in rollout.untidy if each != job))
         return _without_leftover_notes(rollout, job) if outcome.ok else rollout
     if outcome.ok:
-        return rollout
+        return rollout if job else replace(rollout, locked=())
     rollout = replace(rollout, untidy=(*rollout.untidy, job))
     return noted(rollout, Note.JOB_LEFT_CONTAINER.of(job=job)) if job else rollout
 

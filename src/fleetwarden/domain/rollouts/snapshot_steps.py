@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.failures import Halted, Note
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.lifecycles import DataState
+from fleetwarden.domain.lifecycles import CompanionState, DataState
 from fleetwarden.domain.protection.record import Protection, names_of
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.releases.turns import Proceed
@@ -24,7 +24,8 @@ from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, halted, noted, step_by, wait_by, with_data
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.report import notes_on
-from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, SOURCE, Data, DatabaseState, Run, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, SOURCE, Data, Run, snapshot_id
+from fleetwarden.domain.rollouts.stops import companions_may_run
 
 RETRY_AFTER: Micros = 15 * SECOND
 REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
@@ -60,7 +61,7 @@ def before_jobs(
     rollout = replace(rollout, stage=Stage.COPY)
     if held := _held(rollout, application):
         return held
-    if data.databases.may_run:
+    if companions_may_run(rollout, data):
         return _stop(rollout, data, now, Verb.STOP_DATABASES)
     if task is Task.COPY:
         return _check_or_copy(rollout, task, data, now)
@@ -88,7 +89,7 @@ def after_halt(rollout: Rollout, data: Data, application: Proceed, now: Micros) 
     held = _held(rollout, application)
     if restore_is_due and held is not None:  # a restore that has begun waits for no other member
         return held
-    if data.databases.may_run:
+    if companions_may_run(rollout, data):
         return _stop(rollout, data, now, Verb.STOP_DATABASES)
     return _restore(rollout, data, application, now)
 
@@ -115,14 +116,15 @@ def _held(rollout: Rollout, application: Proceed) -> Decision | None:
 def _tidy(rollout: Rollout, data: Data) -> Decision | None:
     """Remove what the tasks have left behind. Return None if nothing is left, or if that cleanup has failed before."""
     cleanup_has_failed = "" in rollout.untidy  # "" stands for the tasks
-    return None if data.tidy or cleanup_has_failed else step_by(rollout, Verb.TIDY)
+    is_tidy = data.tidy and not rollout.locked
+    return None if is_tidy or cleanup_has_failed else step_by(rollout, Verb.TIDY)
 
 
 def _start_databases(rollout: Rollout, data: Data) -> Decision | None:
     """Start the databases that the rollout has stopped, and wait for them. Return None once they run."""
-    if data.databases in (DatabaseState.ABSENT, DatabaseState.RUNNING):
+    if rollout.companions is CompanionState.RUNNING:
         return None
-    if data.databases is DatabaseState.STARTING or data.stopping:
+    if data.companion_start is JobState.RUNNING or data.stopping:
         return wait_by(rollout, WaitReason.DATABASE, "stop" if data.stopping else "start")
     return step_by(rollout, Verb.START_DATABASES)
 
@@ -215,6 +217,7 @@ def _restore(rollout: Rollout, data: Data, application: Proceed, now: Micros) ->
         ended = with_data(replace(rollout, tasks=(*rollout.tasks, Task.RESTORE)), DataState.NOT_RESTORED)
         ended = noted(ended, Note.SNAPSHOT_GONE.of(error=run.failure))  # an earlier halt keeps its own reason
         return _give_up(ended, Halted.DATA_NOT_RESTORED.of(error=run.failure))
+    rollout = replace(rollout, locked=tuple(sorted({*rollout.locked, *data.to_lock})))
     if rollout.data is DataState.RESTORING:
         return _restore_again(rollout, run, now)
     return _begin(with_data(rollout, DataState.RESTORING), Task.RESTORE, now)

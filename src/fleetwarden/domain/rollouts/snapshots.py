@@ -1,16 +1,15 @@
 """Snapshots of a service's data, as a substrate shows them to a rollout. `snapshot_steps` decides on these views."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import StrEnum, auto
 
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.protection.record import Cause, place
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.rollout_state import Failed, Task
+from fleetwarden.domain.rollout_state import Failed, StoppedContainer, Task
 from fleetwarden.domain.rollouts.jobs import JobState
 
 # In a rollout's evidence:
-DATABASES = "stopped_databases"  # the containers that it has stopped besides its replicas
 REPEATS = "restore_repeats"  # how often a writer has spoilt its restore
 SOURCE = "restore_source"  # the snapshot that a restore takes
 PUT_BACK = "put_back"  # the server that did not start on the restored data, so that the restore is taken back
@@ -86,20 +85,6 @@ class Run(Record):
     spoilt_by: str = ""  # a writer that has run during this restore, or since the restore failed
 
 
-class DatabaseState(StrEnum):
-    """The state of the companions, such as the database servers whose data a snapshot has."""
-
-    ABSENT = auto()  # it has none
-    RUNNING = auto()  # and left alone
-    STOPPED = auto()
-    STARTING = auto()
-    UNSETTLED = auto()  # their stop or their start is incomplete, or somebody else has started one
-
-    @property
-    def may_run(self) -> bool:
-        return self not in (DatabaseState.ABSENT, DatabaseState.STOPPED)
-
-
 class Data(Record):
     """What the substrate shows of a service's data, and of the replicas and tasks that work on it."""
 
@@ -112,10 +97,15 @@ class Data(Record):
     obstacle: str = ""  # why the replicas should not be stopped at all
     active: bool = False  # a replica runs, or would after a reboot
     stopping: bool = False  # also while its databases stop
-    databases: DatabaseState = DatabaseState.ABSENT
+    containers: Mapping[str, StoppedContainer] = {}  # by id: the old replicas and the companions, as they are now
+    companion_active: bool = False  # a companion runs, or would after a reboot
+    companion_start: JobState = JobState.ABSENT  # this plane's wait for the companions since their last stop
     started: str = ""  # an old replica that has run since the last stop
     writer: str = ""  # a running container that can write to the data
-    tidy: bool = True  # no task has left anything behind
+    to_lock: tuple[str, ...] = ()  # the ids of its project's stopped containers that could write during a restore
+    stored: Mapping[str, Sequence[Snapshot]] = {}  # the engine's copies by selector, when the next step may remove some
+    owner: str = ""  # the selector of its own among those
+    tidy: bool = True  # no task has left a container or a volume behind
     set_aside: int | None = None  # how many entries a restore has found to differ from the snapshot, if that is known
     changed: tuple[str, ...] = ()  # the listed places that a restore has not found unchanged
     spared: tuple[str, ...] = ()  # the copied places that differ, and that a restore has left to their other writers

@@ -22,20 +22,23 @@ from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.domain.releases.versions import ABORTED, COMPARED, ROLLOUTS, TARGET_CHANGED
 from fleetwarden.domain.rollout_state import JobProgress, Order, Replacement, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason
-from fleetwarden.domain.rollouts import data_states, pauses, preparation, relapses, snapshot_steps
+from fleetwarden.domain.rollouts import data_states, pauses, preparation, relapses, snapshot_steps, stops
 from fleetwarden.domain.rollouts.decisions import (
     Decision,
     halted,
     step_by,
+    timed,
     wait_by,
     with_stop_undone,
     without_replacement,
 )
 from fleetwarden.domain.rollouts.jobs import open_job
-from fleetwarden.domain.rollouts.replacement import next_of_replacement, old_is_leaving
+from fleetwarden.domain.rollouts.replacement import OTHER_TOOL_WAIT, next_of_replacement, old_is_leaving
 from fleetwarden.domain.rollouts.reservations import has_begun
+from fleetwarden.domain.rollouts.retention import expendable
 from fleetwarden.domain.rollouts.retries import paced
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in, pending_replicas
+from fleetwarden.domain.specs.rollout import SnapshotBlock
 
 STEP_LATENESS_S = 2.0  # how long after its deadline, or the death of its plane, a step may still take effect
 
@@ -45,8 +48,8 @@ def is_rolling(request: ActionRequest) -> bool:
     return request.kind in ROLLOUTS or (request.kind == Kind.RESTART and "replica" not in request.params)
 
 
-def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, ...] = ()) -> Rollout:
-    """Return the first state of the request's rollout. See `Rollout` for the fields `returns` and `spared`."""
+def begun(request: ActionRequest, *, returns: bool = False) -> Rollout:
+    """Return the first state of the request's rollout. See `Rollout` for the field `returns`."""
     kept = request.evidence.facts.get(COMPARED)
     return Rollout(
         notes=(Note.PLACES_KEPT.of(places=names_of(kept)),) if kept else (),
@@ -54,7 +57,6 @@ def begun(request: ActionRequest, *, returns: bool = False, spared: tuple[str, .
         release=request.kind == Kind.DEPLOY or releases_edit(request),
         data=DataState.IN_USE if request.kind == Kind.ROLLBACK else DataState.UNCHANGED,
         returns=returns,
-        spared=spared,
     )
 
 
@@ -76,7 +78,10 @@ def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollo
     if rollout.stopped or situation.application.stopped:  # nothing may keep the application from serving again
         situation = replace(situation, held="", unapproved="", outage="", unawaited_outage=situation.outage)
     viewed = data_states.as_viewed(_counted(rollout, view), view, situation)
+    if view.data is not None:
+        viewed = stops.as_viewed(viewed, view.data)
     decision = _with_reservation(_decide(viewed, view, situation), view, situation)
+    decision = _with_retention(decision, view, situation)
     if decision.step is None and decision.wait is None:  # only the cleanup after its jobs may be left
         decision = _job_cleanup(decision.rollout, view, situation)
     decision = paced(decision, situation.now)
@@ -91,6 +96,20 @@ def _with_reservation(decision: Decision, view: View, situation: Situation) -> D
     if rollout.stage is Stage.STOP and not rollout.reserved:
         return replace(decision, rollout=replace(rollout, reserved=view.stopping))
     return decision
+
+
+def _with_retention(decision: Decision, view: View, situation: Situation) -> Decision:
+    """Name the copies that a step may remove: any service's to make room for a new one, and its own old ones after."""
+    rollout, step, data, block = decision.rollout, decision.step, view.data, situation.block.snapshot
+    if step is None or data is None:
+        return decision
+    if (step.verb, step.job) == (Verb.RUN_TASK, Task.CHECK):
+        copies = expendable(data.stored.values(), situation.needed, keep=1)
+    elif step.verb is Verb.TIDY and rollout.release and Task.COPY in rollout.tasks:
+        copies = expendable([data.stored.get(data.owner, ())], situation.needed, (block or SnapshotBlock()).keep)
+    else:
+        return decision
+    return replace(decision, step=replace(step, expendable=copies))
 
 
 def _counted(rollout: Rollout, view: View) -> Rollout:
@@ -218,9 +237,13 @@ def _job_cleanup(rollout: Rollout, view: View, situation: Situation) -> Decision
     untidy_jobs = [name for name in rollout.untidy if name]  # "" stands for the snapshot tasks
     if untidy_jobs and rollout.replaced and rollout.halt is None:
         return step_by(rollout, Verb.END_JOB, untidy_jobs[0])
-    if view.stale_jobs and _takes_jobs_back(rollout, situation):
-        return step_by(rollout, Verb.RESET_JOBS)
-    return Decision(rollout=rollout)
+    if not (view.stale_jobs and _takes_jobs_back(rollout, situation)):
+        return Decision(rollout=rollout)
+    if rollout.halt is not None and rollout.halt.code == TARGET_CHANGED:  # `compose up` may be replacing the jobs too
+        rollout, waited = timed(rollout, WaitReason.OTHER_TOOL, situation.now)
+        if waited < OTHER_TOOL_WAIT:
+            return wait_by(rollout, WaitReason.OTHER_TOOL, "its jobs")
+    return step_by(rollout, Verb.RESET_JOBS)
 
 
 def _takes_jobs_back(rollout: Rollout, situation: Situation) -> bool:
@@ -234,8 +257,6 @@ def _takes_jobs_back(rollout: Rollout, situation: Situation) -> bool:
     goes_through = rollout.halt is None or rollout.has_begun_restore  # a halt does not stop a restore that has begun
     if goes_through:
         return rollout.kind == Kind.ROLLBACK
-    if rollout.halt is not None and rollout.halt.code == TARGET_CHANGED:  # a person or another tool has taken over
-        return False
     # A member that has only waited for a job leaves the job to the member that has run it.
     ran_job_itself = rollout.ran_job or JobProgress.FAILED in rollout.jobs.values()
     return ran_job_itself or bool(rollout.jobs and rollout.replacing)

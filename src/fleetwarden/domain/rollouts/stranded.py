@@ -6,7 +6,7 @@ from fleetwarden.domain.actions import OutboxRecord
 from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.rollout_state import Rollout, Stage
-from fleetwarden.domain.rollouts.snapshots import DATABASES
+from fleetwarden.domain.rollouts.stops import companions_of
 
 _UNTOUCHED_BY_RELEASE = (DataState.UNCHANGED, DataState.COPIED, DataState.RESUMED)
 
@@ -24,7 +24,8 @@ def stranded_services(records: Collection[OutboxRecord]) -> list[str]:
         if replicas and _data_owner(record) in touched:
             sentences.append(f"{name} may be stopped. Do not start it: its data may be half restored or migrated")
         elif replicas:
-            containers = " ".join([*rollout.evidence.get(DATABASES, ()), *replicas])
+            companions = (each.name for each in companions_of(rollout).values() if each.was_running)
+            containers = " ".join([*companions, *replicas])
             sentences.append(f"{name} is stopped for a snapshot. To start it, run `docker start {containers}`")
     return sorted(sentences)
 

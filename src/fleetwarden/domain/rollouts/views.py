@@ -105,6 +105,7 @@ class Situation(Record):
     occupied: str = ""  # describes another action on a workload that the rollout needs for itself
     unapproved: str = ""  # why the next replica requires an approval that the rollout does not have
     accepted: Collection[str] | None = None  # the places that may go without a copy; None if any may
+    needed: Collection[str] = ()  # the ids of the snapshots that must stay; given if the view shows the stored ones
     forbidden: bool = False  # the policy forbids a halted rollout that has stopped every replica
     revert_needs_approval: bool = False  # a rule forbids its rollback, or its failure may be its database's
     application: Proceed = Proceed()  # what its application lets it do

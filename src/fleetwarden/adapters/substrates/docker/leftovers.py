@@ -47,10 +47,15 @@ class _Copy(NamedTuple):
 
 
 class Leftovers:
-    """`image` is the one in which helpers run, or "" for the default."""
+    """`image` is the one in which helpers run, or "" for the default.
 
-    def __init__(self, engine: Engine, state: EndpointState, image: str = "") -> None:
-        self._engine, self._state, self._image = engine, state, image
+    `unrestored` has the ids of the snapshots whose restore has not succeeded, or is None without a store.
+    """
+
+    def __init__(
+        self, engine: Engine, state: EndpointState, unrestored: Collection[str] | None, image: str = ""
+    ) -> None:
+        self._engine, self._state, self._unrestored, self._image = engine, state, unrestored, image
 
     def find(self, named: Collection[str] = ()) -> list[Leftover]:
         """Return the leftovers in the order of their removal. `named` are the copies to remove in any case.
@@ -127,8 +132,9 @@ class Leftovers:
         """Only the plane's record shows that the service has a copy's content. Another plane's copies have none."""
         if snapshot.occasion in (Occasion.RESTORE, Occasion.REQUEST, Occasion.CRASH):
             return True
-        is_recorded = self._state.knows_copy(selector, snapshot.id)
-        return not is_recorded or self._state.copy_facts(selector, snapshot.id).unrestored
+        if self._unrestored is None or not self._state.knows_copy(selector, snapshot.id):
+            return True
+        return snapshot.id in self._unrestored or bool(self._state.copy_facts(selector, snapshot.id).unreturned)
 
     def _stored_folders(self) -> list[str]:
         if self._engine.find(f"/volumes/{snapshot_store.STORE}") is None:

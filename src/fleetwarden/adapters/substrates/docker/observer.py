@@ -118,6 +118,10 @@ class DockerFleetObserver:
                 self._folders[self._endpoints[key]] = FolderWatch(self._endpoints[key])
             return self._endpoints[key]
 
+    def endpoints(self) -> list[Endpoint]:
+        with self._lock:
+            return list(self._endpoints.values())
+
     def unchanged_s(self, address: str) -> float:
         """See `EventWatcher.unchanged_s`. It is 0 for an engine on which nothing is observed."""
         with self._lock:

@@ -5,14 +5,14 @@ engine's own, so that the container comes back even if the plane does not.
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from threading import Event
 
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels, siblings
-from fleetwarden.adapters.substrates.docker.actions import addresses, guards, hooks, images, order, recreate
+from fleetwarden.adapters.substrates.docker.actions import addresses, guards, hooks, images, order, own_stops, recreate
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import NoResponse, Operation
 from fleetwarden.adapters.substrates.docker.actions.override_file import record_images
@@ -109,6 +109,10 @@ class DockerStepper:
         detail, notes = "\n".join(operation.completed), tuple(operation.notes)
         return Outcome(ok=True, detail=detail, notes=notes, output=operation.output, evidence=operation.evidence)
 
+    def keep(self, running: Collection[str]) -> None:
+        for endpoint in self._observer.endpoints():
+            endpoint.rollouts.keep(running)
+
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
 
@@ -124,6 +128,9 @@ class _Steps:
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
         endpoint.in_rollout(self._spec, active=bool(rollout.replica or rollout.stopped))
+        if self._key not in endpoint.rollouts:
+            own_stops.recall(self.operation, rollout)
+        endpoint.rollouts.track(self._key, rollout)
         found = self._replicas()
         if any(each.newest.health == "unhealthy" or each.newest.exit_code for each in found):
             found = self._with_latest_probes(found)
@@ -365,8 +372,8 @@ class _Steps:
         old, new = self._copies(found)
         newest, awaited = new or found.container, found.name == self._rollout.replica
         beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
-        parked = self._endpoint.state.history(found.container.id).restart_policy is not None
-        parked = parked and found.name not in self._rollout.stopped
+        is_suspended = self._endpoint.state.history(found.container.id).restart_policy is not None
+        parked = (is_suspended or found.container.name.endswith(labels.OLD)) and found.name not in self._rollout.stopped
         held = new is not None and labels.ALIASES in new.labels
         configured = (
             new is not None or self.operation.served is None or newest.revision.matches(self.operation.revision)
@@ -444,6 +451,7 @@ class _Steps:
     def perform(self) -> None:
         step = self._rollout.step
         assert step is not None
+        self._endpoint.rollouts.track(self._key, self._rollout)
         if step.verb is Verb.PREPARE:
             running = self._endpoint.last[self._spec.selector][0].container
             images.keep(self._endpoint, self._call.service, recheck=True)  # the pull may take its last tag
@@ -553,7 +561,7 @@ class _Steps:
 
         Until that one starts, it has that policy, so that a reboot restores the service even without the plane.
         """
-        if old.restarts:
+        if old.outlasts_stop:
             recreate.set_restart_policy(self.operation, old, "no")
 
     def _must_run_alone(self, container: Container) -> bool:

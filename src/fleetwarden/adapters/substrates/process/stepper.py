@@ -4,7 +4,7 @@ With start-first, the new process is its slot's spare until the commit. Otherwis
 """
 
 import signal
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
@@ -105,6 +105,9 @@ class ProcessStepper:
             never_ready=awaited and not ready,
             drains=spec.upstream is not None,
         )
+
+    def keep(self, running: Collection[str]) -> None:
+        """A view of processes remembers nothing."""
 
     def perform(self, call: ActuationCall, rollout: Rollout) -> Outcome:
         step = rollout.step

@@ -20,7 +20,6 @@ from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.rollout_state import Rollout
 
-STOPPED = "addresses"  # in a rollout's evidence
 PLACEHOLDERS_MAX = 8  # for one network; each delays the start
 IMAGES_MAX = 3  # that are tried for a `sleep` command
 SETTLE_S = 10  # Docker ends the backoff of a container that has run this long
@@ -52,7 +51,8 @@ def inherited(inspection: Json) -> dict[str, str]:
 
 def before_stop(rollout: Rollout, container_id: str) -> dict[str, str]:
     """Those of a replica that the rollout has stopped for a snapshot."""
-    return dict(rollout.evidence.get(STOPPED, {}).get(container_id, {}))
+    known = rollout.containers.get(container_id)
+    return {} if known is None else dict(known.addresses)
 
 
 def to_keep(inspection: Json, *, rollback: bool) -> dict[str, str]:

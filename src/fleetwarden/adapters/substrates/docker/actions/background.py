@@ -5,6 +5,7 @@ from concurrent.futures import Future, wait
 from threading import Lock, Thread
 
 from fleetwarden.domain.errors import NotCalled, Refused
+from fleetwarden.domain.rollouts.jobs import JobState
 
 QUICK_S = 0.3  # long enough for the engine to reject a call
 KEPT = 1_000
@@ -39,6 +40,15 @@ class Background:
             with self._lock:
                 del self._calls[key, name]
             future.result()
+
+    def forget(self, key: str, name: str) -> None:
+        with self._lock:
+            self._calls.pop((key, name), None)
+
+    def state(self, key: str, name: str) -> JobState:
+        if (future := self._calls.get((key, name))) is None:
+            return JobState.ABSENT
+        return JobState.ENDED if future.done() else JobState.RUNNING
 
     def keep_output(self, key: str, name: str, output: str) -> None:
         """Keep the output of the program that a call has run, for as long as the call is known."""

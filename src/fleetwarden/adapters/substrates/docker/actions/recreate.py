@@ -32,6 +32,7 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.images import same_tag, unpinned
 from fleetwarden.domain.releases.versions import SIDE_EFFECT
+from fleetwarden.domain.rollout_state import StoppedContainer
 
 
 def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}, *, beside: bool = False) -> None:
@@ -291,6 +292,20 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
     remove_new()
 
 
+def as_found(operation: Operation, container: Container) -> StoppedContainer:
+    """Return what is needed to start a container as it is now."""
+    body = json.loads(container.inspection) | {"RestartCount": container.restart_count}
+    suspended = operation.endpoint.state.history(container.id).restart_policy
+    is_rollback = operation.call.request.kind == Kind.ROLLBACK
+    return StoppedContainer(
+        name=labels.replica_name(container.name),
+        was_running=container.alive,
+        run=container.started_at,
+        restart_policy=suspended or (container.restart_policy, container.retries_max),
+        addresses=addresses.to_keep(body, rollback=is_rollback) if container.alive else {},
+    )
+
+
 def _declared_policy(operation: Operation, body: Json) -> Json:
     """Its restart policy, or the one that a rollout has suspended."""
     recorded = operation.endpoint.state.history(body["Id"]).restart_policy
@@ -311,9 +326,9 @@ def reinstate(operation: Operation, old: Container) -> None:
     if (policy := operation.endpoint.state.history(old.id).restart_policy) is not None:
         name, retries = policy
         operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name, "MaximumRetryCount": retries}})
-        if all(each.name != labels.replica_name(old.name) for each in operation.endpoint.listed):
-            rename(operation, old, "")
         operation.endpoint.state.update(old.id, restart_policy=None)
+    if all(each.name != labels.replica_name(old.name) for each in operation.endpoint.listed):
+        rename(operation, old, "")
 
 
 def _create(operation: Operation, name: str, body: Json, version: str, image_id: str, platform: str = "") -> str:

@@ -1,6 +1,6 @@
 """The companions of one rollout: stopped after the members, and started again once their data is copied or restored.
 
-One member of the application does that for all. Its stops are in the plane's state, so that the observer knows them.
+One member of the application does that for all. The rollout stores each container before its stop, and starts no other.
 """
 
 import json
@@ -12,21 +12,20 @@ from threading import Event
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.actions import addresses, hooks, recreate
+from fleetwarden.adapters.substrates.docker.actions import hooks, recreate
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import EngineError
 from fleetwarden.adapters.substrates.docker.data.examination import side_by_side
-from fleetwarden.adapters.substrates.docker.data.saving import stop_once_saved
+from fleetwarden.adapters.substrates.docker.data.saving import stop_for_snapshot
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-from fleetwarden.adapters.substrates.docker.workloads.state import Companion
 from fleetwarden.domain.errors import Refused
+from fleetwarden.domain.lifecycles import CompanionState
 from fleetwarden.domain.protection.layout import Examination
 from fleetwarden.domain.protection.record import COMPANION_PREFIX
-from fleetwarden.domain.releases.applications import application_of
-from fleetwarden.domain.rollouts.snapshots import DatabaseState
+from fleetwarden.domain.rollout_state import Rollout, StoppedContainer, Verb
 
-POLL_S = 0.2
+POLL_S = 0.1
 
 
 def service_of(container: Container) -> str:
@@ -44,19 +43,15 @@ class Companions:
     A container that another action has replaced, or has yet to start, is never among them.
     """
 
-    def __init__(self, operation: Operation, own: Container, servers: Collection[str], users: Collection[str]) -> None:
-        self._operation, self._endpoint = operation, operation.endpoint
-        application = application_of(operation.call.request)
-        self._release = operation.call.key if application is None else application.id
+    def __init__(
+        self, operation: Operation, rollout: Rollout, own: Container, servers: Collection[str], users: Collection[str]
+    ) -> None:
+        self._operation, self._endpoint, self._rollout = operation, operation.endpoint, rollout
         project = self._endpoint.project_of(own) if servers or users else {}
         settled = [each for found in project.values() for each in found if labels.replica_name(each.name) == each.name]
         self.servers = [each for each in settled if service_of(each) in servers]
         self._users = [each for each in settled if service_of(each) in users]
         self.containers = [*self._users, *self.servers]
-
-    def _record(self, container: Container) -> Companion:
-        found = self._endpoint.state.history(container.id).companion
-        return found if found is not None and found.release == self._release else Companion(self._release)
 
     def with_their_mounts(self, own: Container) -> Container:
         """Return the container as if it had mounted its servers' data, so that one snapshot covers it all."""
@@ -71,36 +66,37 @@ class Companions:
         body |= {"Mounts": mounts, "HostConfig": body["HostConfig"] | {"Mounts": declared}}
         return replace(own, inspection=json.dumps(body).encode())
 
-    @property
-    def state(self) -> DatabaseState:
-        if not self.containers:
-            return DatabaseState.ABSENT
-        if not any(self._record(each).paused for each in self.containers):
-            return DatabaseState.RUNNING
-        is_active = any(each.alive or each.restarts for each in self.containers)
-        return DatabaseState.UNSETTLED if is_active else DatabaseState.STOPPED
+    def as_found(self, seen: Mapping[str, Examination]) -> dict[str, StoppedContainer]:
+        """Return the containers as they are now, by id. `seen` has what a probe has found in them."""
+        return {
+            each.id: replace(
+                recreate.as_found(self._operation, each),
+                is_companion=True,
+                ports=seen.get(each.id, Examination()).ports,
+            )
+            for each in self.containers
+        }
+
+    def _stored(self, containers: Sequence[Container]) -> list[Container]:
+        """Leave out a container that has appeared since the rollout has decided on its step."""
+        return [each for each in containers if each.id in self._rollout.containers]
+
+    def _were_running(self, containers: Sequence[Container]) -> list[Container]:
+        return [each for each in self._stored(containers) if self._rollout.containers[each.id].was_running]
 
     def failed_starts(self) -> list[Container]:
         """Return the servers that this rollout has started again, and whose run has ended since."""
-        started = ((each, self._record(each)) for each in self.servers)
-        resumed = ((each, record.resumed_run) for each, record in started if not record.paused)
-        return [each for each, run in resumed if run >= 0 and (each.state != "running" or each.started_at != run)]
+        if Verb.STOP_DATABASES not in self._rollout.begun_at or self._rollout.companions is CompanionState.STOPPED:
+            return []
+        return [each for each in self._were_running(self.servers) if each.state != "running" or each.restart_count]
 
-    def stop(self, operation: Operation, seen: Mapping[str, Examination]) -> None:
-        """Stop the other users first, and then the servers. `seen` has what a probe has just found in those."""
-        for container in self.containers:
-            record = self._record(container)
-            ports = seen.get(container.id, Examination()).ports or record.ports
-            had = addresses.assigned(json.loads(container.inspection)) or record.addresses
-            was_started = record.paused or record.resumed_run >= 0
-            stays_stopped = record.stays_stopped if was_started else not container.alive
-            stopping = replace(record, paused=True, ports=ports, addresses=had, stays_stopped=stays_stopped)
-            self._endpoint.state.update(container.id, companion=stopping)
+    def stop(self, operation: Operation) -> None:
+        """Stop the other users first, and then the servers."""
         for group in (self._users, self.servers):
-            side_by_side(partial(_stop, operation), group)
+            side_by_side(partial(stop_for_snapshot, operation), self._stored(group))
 
     def start_servers(self) -> None:
-        for server in self.servers:
+        for server in self._stored(self.servers):
             self._start(self._operation, server)
 
     def finish_start(self, operation: Operation) -> None:
@@ -108,27 +104,21 @@ class Companions:
         until_s = self._endpoint.clock.monotonic() + operation.call.service.rollout.start_allowance_s
 
         def await_one(server: Container) -> None:
-            record = self._record(server)
             with suppress(EngineError):
-                if not record.stays_stopped:
-                    self._await_ready(operation, server, record.ports, until_s)
-            self._endpoint.state.update(server.id, companion=replace(record, paused=False))
+                self._await_ready(operation, server, self._rollout.containers[server.id].ports, until_s)
 
-        side_by_side(await_one, self.servers)
-        for user in self._users:
+        side_by_side(await_one, self._were_running(self.servers))
+        for user in self._stored(self._users):
             with suppress(EngineError, Refused):  # a repair follows, and the members must not wait for that
                 self._start(operation, user)
-            self._endpoint.state.update(user.id, companion=replace(self._record(user), paused=False))
 
     def _start(self, operation: Operation, container: Container) -> None:
-        """Start a container only if this release has stopped it, and so never one that has taken its place."""
-        if not (record := self._record(container)).paused:
-            return
+        known = self._rollout.containers[container.id]
         recreate.reinstate(operation, container)
-        if not record.stays_stopped:
-            recreate.start(operation, container.id, record.addresses)
+        if known.was_running:
+            recreate.start(operation, container.id, known.addresses)
             started_at = (self._endpoint.inventory.inspect(container.id) or container).started_at
-            self._endpoint.state.update(container.id, companion=replace(record, resumed_run=started_at))
+            self._endpoint.state.update(container.id, resumed_run=started_at)
 
     def _await_ready(self, operation: Operation, server: Container, ports: Sequence[int], until_s: float) -> None:
         """Its health check is run at once, since the engine may wait a whole interval before the first one."""
@@ -143,10 +133,3 @@ class Companions:
             if fresh is None or fresh.state != "running" or fresh.serving or hooks.passes_check(operation, fresh):
                 return
             clock.wait(Event(), POLL_S)
-
-
-def _stop(operation: Operation, container: Container) -> None:
-    if container.alive:
-        stop_once_saved(operation, container)
-    if container.restarts:  # a reboot would start it, also on half of a restore
-        recreate.set_restart_policy(operation, container, "no")

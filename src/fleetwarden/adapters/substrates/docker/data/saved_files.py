@@ -76,7 +76,7 @@ def save(operation: Operation, old: Container, new: Container) -> str:
     size_kb = _store(operation, old, snapshot, paths)
     missing, changed = _compared(engine, old, new, paths)
     unreturned_files = (*missing, *changed)[:NAMED_MAX]
-    facts = {"complete": True, "size_kb": size_kb, "unrestored": bool(unreturned_files), "unreturned": unreturned_files}
+    facts = {"complete": True, "size_kb": size_kb, "unreturned": unreturned_files}
     operation.endpoint.state.record_copy(operation.spec.selector, snapshot, **facts)
     _remove_older(operation)
     if not (missing or changed):
@@ -138,6 +138,6 @@ def _remove_older(operation: Operation) -> None:
     endpoint, selector, block = operation.endpoint, operation.spec.selector, operation.call.service.rollout.snapshot
     assert block is not None
     own = (each for each in volumes.snapshots(operation.engine, operation.spec) if each.occasion is Occasion.FILES)
-    older = [each for each in own if not volumes.is_kept(endpoint, selector, each)][block.keep :]
+    older = [each for each in own if not volumes.has_unique_writes(endpoint, selector, each)][block.keep :]
     for snapshot in older:
         volumes.remove(endpoint, selector, snapshot, block.image)

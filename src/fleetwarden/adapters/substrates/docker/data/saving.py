@@ -5,6 +5,7 @@ from threading import Event, Thread
 
 from msgspec.structs import replace
 
+from fleetwarden.adapters.substrates.docker.actions import recreate
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, EngineError
@@ -14,7 +15,15 @@ FORWARD_S = 2.0  # most servers have ended by then, and need no helper
 QUIET_S = 10.0  # a container that has written nothing for this long is not saving
 
 
-def stop_once_saved(operation: Operation, container: Container) -> None:
+def stop_for_snapshot(operation: Operation, container: Container) -> None:
+    """Stop a container, and keep a reboot from starting it, since that might be on half of a restore."""
+    if container.alive:
+        _stop_once_saved(operation, container)
+    if container.outlasts_stop:
+        recreate.set_restart_policy(operation, container, "no")
+
+
+def _stop_once_saved(operation: Operation, container: Container) -> None:
     """Stop a container, and see that its server gets the signal.
 
     Without a declared stop timeout, wait for as long as the container writes, up to the start allowance.

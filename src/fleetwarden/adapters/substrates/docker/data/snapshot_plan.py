@@ -134,13 +134,13 @@ class SnapshotPlan:
         rollout = self._rollout
         if rollout.protection is None:
             return None
-        is_fixed = has_begun(rollout) or rollout.step is not None or self._examined is None
+        is_fixed = has_begun(rollout) or rollout.step is not None or self.examined is None
         return rollout.protection if is_fixed or self.source_volume is not None else None
 
     @cached_property
     def _facts(self) -> Facts:
         facts = facts_of(self._endpoint, self._service, self._replicas, self._members)
-        facts = replace(facts, examined=self._examined or {})
+        facts = replace(facts, examined=self.examined or {})
         if (application := self.application) is not None:
             lead = next((each.name for each in application.members if each.stepped and each.takes_snapshot), "")
             others = (each for each in application.members if each.name != self._service.name)
@@ -185,7 +185,7 @@ class SnapshotPlan:
     # The examination
 
     @property
-    def _examined(self) -> Mapping[str, Examination] | None:
+    def examined(self) -> Mapping[str, Examination] | None:
         key, found = self._endpoint.examined.get(self._operation.spec.selector, ("", {}))
         return found if key == self._key else None
 
@@ -198,7 +198,7 @@ class SnapshotPlan:
             return True
         if not self._needs_examination():
             return False
-        facts, known, acting = self._facts, self._examined, self._endpoint.in_action()
+        facts, known, acting = self._facts, self.examined, self._endpoint.in_action()
         if self.deploys and any(not acting.isdisjoint(each.selectors) for each in decision.to_examine(facts)):
             return True
         if known is not None and known.keys() <= facts.host.by_id.keys():
@@ -224,7 +224,7 @@ class SnapshotPlan:
         is_answered = self._facts.uncopied in (Cause.SWITCHED_OFF, Cause.REVERSIBLE)
         return not is_answered if self.deploys else self._facts.uncopied is None
 
-    def examine_servers_again(self) -> Mapping[str, Examination]:
+    def examine_servers_again(self) -> None:
         """Probe the servers just before their stop. Raises Refused if one has got another user meanwhile."""
         names = tuple(filter(None, map(server_in, self.paths)))
         facts = replace(self._facts, known_servers=names, uncopied=None, declared=(), is_declared_elsewhere=False)
@@ -233,4 +233,3 @@ class SnapshotPlan:
         for each in decision.protection(replace(facts, examined=found)).places:
             if each.name in map(server_name, names) and each.treatment is not Treatment.COPIED:
                 raise Refused(f"{each.name} is no longer its own: {each.cause}")
-        return found

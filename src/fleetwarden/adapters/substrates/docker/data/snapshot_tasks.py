@@ -1,7 +1,7 @@
 """Run the check, the copy and the restore of one rollout's data, read their results, and clean up after them."""
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from threading import Thread
@@ -38,7 +38,7 @@ from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.rollout_state import Failed, Rollout, Task
 from fleetwarden.domain.rollouts.jobs import JobState
-from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, Data, Occasion, Run, Snapshot, snapshot_id
+from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, Data, Occasion, Run, snapshot_id
 from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
@@ -69,6 +69,10 @@ class SnapshotTasks:
         if not self._deploys:
             self._ways_on = "to roll back without a copy, add --no-copy"
 
+    @property
+    def _expendable(self) -> tuple[str, ...]:
+        return () if self._rollout.step is None else self._rollout.step.expendable
+
     def _is_member(self, container: Container) -> bool:
         return any(each.id == container.id for each in self._companions.containers) or self._plan.is_member(container)
 
@@ -91,13 +95,18 @@ class SnapshotTasks:
         writers = self._writers()
         unused = self._unfinished and self._engine.find(f"/volumes/{self._unfinished}")
         runs = {Task.CHECK: self._check(), Task.COPY: self._run_of(Task.COPY), Task.RESTORE: self._restore()}
+        if runs[Task.COPY].state is JobState.ENDED and self._facts(Task.COPY).size_kb is None:
+            self._keep_report(Task.COPY)
+        may_restore = bool(self._rollout.stopped) and (Task.COPY in self._rollout.tasks or not self._copies)
         data = replace(
             data,
             runs=runs,
             paths=tuple(self._paths),
             obstacle="" if self._rollout.stopped else self._obstacle(writers),
             writer=next((each.name for each in writers), ""),
-            tidy=not (any(self._helpers.values()) or unused or self._facts(Task.RESTORE).locked),
+            to_lock=self._to_lock() if may_restore else (),
+            stored=volumes.with_completion(self._endpoint) if self._may_remove_copies(runs) else {},
+            tidy=not (any(self._helpers.values()) or unused),
             rejected_by="" if self._copies else self._rejecting_server(),
         )
         if runs[Task.RESTORE].state is not JobState.ENDED:
@@ -106,6 +115,13 @@ class SnapshotTasks:
         set_aside = None if self._rollout.evidence.get(REPEATS) else report.differing
         caveats = tuple(self._caveats(report))
         return replace(data, set_aside=set_aside, changed=report.changed, spared=report.spared, caveats=caveats)
+
+    def _may_remove_copies(self, runs: Mapping[Task, Run]) -> bool:
+        """Whether the next step may be the check before a copy, or the cleanup after a deploy's copy."""
+        if Task.CHECK not in self._rollout.tasks:
+            is_located = self._run_of(LOCATE).state is JobState.ENDED
+            return self._copies and is_located and runs[Task.CHECK].state is JobState.ABSENT
+        return self._deploys and runs[Task.COPY].state is JobState.ENDED
 
     def _rejecting_server(self) -> str:
         """Return a server that has had another image since the snapshot, and has exited on the restored files."""
@@ -257,8 +273,8 @@ class SnapshotTasks:
         target, own_volume = snapshot_store.place_of(self._create_volume(made, store), "to")
         source, source_volume = snapshot_store.place_of(self._source_volume if made is Task.RESTORE else None, "from")
         if task is Task.RESTORE:
-            self._endpoint.state.record_copy(self._operation.spec.selector, self._source, unrestored=True)
-            self._lock_writers()
+            for container in self._locked():
+                self._operation.lock(container)
         job = replace(self._job(made, folders), target=target, source=source)
         name = {Task.COPY: "stage", Task.RESTORE: "check_restore"}[made] if task is Task.CHECK else task.value
         mounted = {"store": snapshot_store.STORE} | own_volume | source_volume
@@ -274,23 +290,14 @@ class SnapshotTasks:
         if made is Task.RESTORE:
             return job
         stored = volumes.all_snapshots(self._engine)
-        self._record_spared(stored.get(self._operation.spec.selector, ()) if self._deploys else ())
         others = (each for each in stored.get(self._operation.spec.selector, ()) if each.id != self._source)
         return replace(
             job,
             earlier=volumes.latest_folder(others),
             holds_room=self._deploys,
             known=tuple(each.id for own in stored.values() for each in own),
-            expendable=tuple(volumes.expendable(self._endpoint, stored, {self._source, *self._rollout.spared})),
+            expendable=self._expendable,
         )
-
-    def _record_spared(self, own: Sequence[Snapshot]) -> None:
-        """The deploys of other services remove copies too, and do not know this service's releases."""
-        state, selector = self._endpoint.state, self._operation.spec.selector
-        for snapshot in own:
-            is_spared = snapshot.id in self._rollout.spared
-            if state.copy_facts(selector, snapshot.id).spared != is_spared:
-                state.record_copy(selector, snapshot.id, spared=is_spared)
 
     def _mounted_parts(self, folders: Sequence[copier.Folder]) -> Iterator[tuple[str, str]]:
         """Each part of the data that a running container has mounted, as a path of the copier, with that one's name."""
@@ -326,15 +333,14 @@ class SnapshotTasks:
         others = (each.revision for each in self._old if not each.revision.matches(target))
         return target if self._deploys else next(others, self._own.revision)
 
-    def _lock_writers(self) -> None:
-        """Keep the stopped writers of its application and Compose project from starting, also while no plane runs."""
+    def _to_lock(self) -> tuple[str, ...]:
+        """Return the stopped writers of its application and Compose project, which a lock keeps from starting."""
         project = {each.id for found in self._endpoint.project_of(self._own).values() for each in found}
         stopped = (each for each in self._writers(stopped_too=True) if not (each.alive or each.locked))
-        writers = [each for each in stopped if each.id in project or self._is_member(each)]
-        locked = {*self._facts(Task.RESTORE).locked, *(each.id for each in writers)}
-        self._record(Task.RESTORE, locked=tuple(sorted(locked)))
-        for container in writers:
-            self._operation.lock(container)
+        return tuple(each.id for each in stopped if each.id in project or self._is_member(each))
+
+    def _locked(self) -> list[Container]:
+        return list(filter(None, map(self._endpoint.inventory.inspect, self._rollout.locked)))
 
     def _existing_mounts(self) -> list[Mount]:
         """A running container may have a folder that the host has lost, which no new container can mount."""
@@ -364,12 +370,16 @@ class SnapshotTasks:
         if task == LOCATE:
             self._record(self._first, places=self._places.resolved)
         elif task != Task.CHECK:
-            report = self._report(Task(task))
-            if report.copied is not None or (helper.state == "exited" and not helper.exit_code):
-                room_until = self._endpoint.clock.now() + ROOM_HELD if report.holds_room else 0
-                facts = {"size_kb": report.copied, "left_out": self.protection.without_copy, "room_until": room_until}
-                self._record(Task(task), complete=True, **facts)
+            self._keep_report(Task(task))
         self._operation.write(f"/containers/{helper.id}", method="DELETE", v=1, force=1)
+
+    def _keep_report(self, task: Task) -> None:
+        """Note that the task's copy is complete, if it is. A prune may remove the container that shows this."""
+        report, run = self._report(task), self._run_of(task)
+        if report.copied is not None or (run.state is JobState.ENDED and not run.failure):
+            room_until = self._endpoint.clock.now() + ROOM_HELD if report.holds_room else 0
+            facts = {"size_kb": report.copied, "left_out": self.protection.without_copy, "room_until": room_until}
+            self._record(task, complete=True, **facts)
 
     @property
     def _unfinished(self) -> str:
@@ -380,14 +390,13 @@ class SnapshotTasks:
 
     def tidy(self) -> None:
         operation, rollout = self._operation, self._rollout
-        self._unlock_writers()
+        for container in self._locked():
+            operation.unlock(container)
         stored = volumes.all_snapshots(self._engine)
         own = stored.get(operation.spec.selector, [])
         worthless = {self._unfinished, *map(volumes.volume_name, self._report(Task.CHECK).evicted)}
         restore = copier.run_of(self._engine, self._helpers[Task.RESTORE])
         has_restored = restore.state is JobState.ENDED and not restore.failure
-        if has_restored:
-            self._endpoint.state.record_copy(operation.spec.selector, self._source, unrestored=False)
         nothing_differed = has_restored and self._report(Task.RESTORE).differing == 0
         has_no_new_writes = (nothing_differed or (has_restored and self._puts_back)) and REPEATS not in rollout.evidence
         if restore.how in (Failed.NO_SOURCE, Failed.UNTOUCHED) or has_no_new_writes:
@@ -399,8 +408,8 @@ class SnapshotTasks:
         for task, helper in self._helpers.items():
             if helper is not None:
                 self._remove(task, helper)
+        worthless.update(map(volumes.volume_name, self._expendable))
         surplus = [each for found in stored.values() for each in found if each.volume in worthless]
-        surplus += self._expired([each for each in own if each not in surplus])
         for path in (path for each in surplus for path in volumes.removal_paths(self._engine, each)):
             operation.write(path, method="DELETE")
         if removed := [each.id for each in surplus]:
@@ -411,17 +420,3 @@ class SnapshotTasks:
         """The service may be down meanwhile, so nothing waits for this. A later check removes whatever it leaves."""
         with suppress(EngineError):
             snapshot_store.remove_files(self._engine, snapshots, self._block.image)
-
-    def _unlock_writers(self) -> None:
-        if locked := self._facts(Task.RESTORE).locked:
-            for container in filter(None, map(self._endpoint.inventory.inspect, locked)):
-                self._operation.unlock(container)
-            self._record(Task.RESTORE, locked=())
-
-    def _expired(self, stored: Sequence[Snapshot]) -> list[Snapshot]:
-        """Old copies go only after a new one is complete, and never one that is needed or has unique writes."""
-        if not self._deploys or Task.COPY not in self._rollout.tasks:
-            return []
-        selector, needed = self._operation.spec.selector, {self._source, *self._rollout.spared}
-        ordinary = volumes.ordinary(self._endpoint, selector, stored)
-        return [each for each in ordinary[self._block.keep :] if each.id not in needed]

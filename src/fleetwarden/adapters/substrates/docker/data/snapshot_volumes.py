@@ -6,7 +6,7 @@ Labels cannot change, so the plane's state has what is learnt later.
 
 import json
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import PurePosixPath
 
@@ -117,15 +117,21 @@ def snapshots(engine: Engine, spec: DockerSpec) -> list[Snapshot]:
     return all_snapshots(engine).get(spec.selector, [])
 
 
-def is_kept(endpoint: Endpoint, selector: str, snapshot: Snapshot) -> bool:
-    """Whether only a person may remove it, since it may hold writes that exist nowhere else."""
-    is_latest_data = snapshot.occasion in (Occasion.RESTORE, Occasion.ROLLBACK, Occasion.CRASH)
-    return is_latest_data or endpoint.state.copy_facts(selector, snapshot.id).unrestored
+def with_completion(endpoint: Endpoint) -> dict[str, list[Snapshot]]:
+    """Return `all_snapshots`, and mark those that are known to be incomplete."""
+    facts = endpoint.state.copy_facts
+    return {
+        selector: [replace(each, complete=facts(selector, each.id).complete) for each in own]
+        for selector, own in all_snapshots(endpoint.engine).items()
+    }
 
 
-def ordinary(endpoint: Endpoint, selector: str, stored: Sequence[Snapshot]) -> list[Snapshot]:
-    """Return the copies that deploys have made, and that retention may remove."""
-    return [each for each in stored if each.occasion is Occasion.DEPLOY and not is_kept(endpoint, selector, each)]
+def has_unique_writes(endpoint: Endpoint, selector: str, snapshot: Snapshot) -> bool:
+    """Whether it may hold writes that exist nowhere else, even if no restore from it has failed."""
+    state = endpoint.state
+    if snapshot.occasion is Occasion.FILES:
+        return not state.knows_copy(selector, snapshot.id) or bool(state.copy_facts(selector, snapshot.id).unreturned)
+    return snapshot.occasion in (Occasion.RESTORE, Occasion.ROLLBACK, Occasion.CRASH)
 
 
 def latest_folder(stored: Iterable[Snapshot]) -> str:
@@ -139,19 +145,6 @@ def remove(endpoint: Endpoint, selector: str, snapshot: Snapshot, image: str) ->
         endpoint.engine.write("DELETE", path, None, {}, snapshot_store.REMOVE_S)
     endpoint.state.forget_copies(selector, [snapshot.id])
     snapshot_store.remove_files(endpoint.engine, [snapshot.id], image)
-
-
-def expendable(endpoint: Endpoint, stored: Mapping[str, Sequence[Snapshot]], needed: Collection[str]) -> list[str]:
-    """Return the ids of the copies that may go when the disk is short, the oldest first.
-
-    Each workload keeps its latest complete copy, and those that its own deploys spare.
-    """
-    older: list[Snapshot] = []
-    for selector, own in stored.items():
-        facts = {each.id: endpoint.state.copy_facts(selector, each.id) for each in own}
-        complete = [each for each in ordinary(endpoint, selector, own) if facts[each.id].complete]
-        older += [each for each in complete[1:] if not facts[each.id].spared]
-    return [each.id for each in sorted(older, key=lambda each: each.at) if each.id not in needed]
 
 
 def described(endpoint: Endpoint, spec: DockerSpec) -> list[Snapshot]:
@@ -174,7 +167,7 @@ def _described(endpoint: Endpoint, spec: DockerSpec, snapshot: Snapshot) -> Snap
     if size_kb is None and (copier := _copier_of(endpoint.engine, snapshot)) is not None:
         size_kb = report_of(endpoint.engine, copier["Id"]).copied
         complete = size_kb is not None
-    unique_writes = is_kept(endpoint, spec.selector, snapshot)
+    unique_writes = has_unique_writes(endpoint, spec.selector, snapshot)
     return replace(
         snapshot,
         size_kb=size_kb,

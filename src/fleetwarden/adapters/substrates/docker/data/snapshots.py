@@ -1,6 +1,6 @@
 """The steps of a rollout that stop a workload's replicas, copy or restore its data, and start them again."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 
 from msgspec.structs import replace
@@ -9,9 +9,8 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import addresses, hooks, recreate
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
-from fleetwarden.adapters.substrates.docker.client.engine import Json
 from fleetwarden.adapters.substrates.docker.data.companions import Companions, server_in
-from fleetwarden.adapters.substrates.docker.data.saving import stop_once_saved
+from fleetwarden.adapters.substrates.docker.data.saving import stop_for_snapshot
 from fleetwarden.adapters.substrates.docker.data.snapshot_plan import SnapshotPlan
 from fleetwarden.adapters.substrates.docker.data.snapshot_tasks import SnapshotTasks
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
@@ -19,13 +18,12 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.releases.versions import SNAPSHOT_FAILED
-from fleetwarden.domain.rollout_state import Rollout, Task, Verb
-from fleetwarden.domain.rollouts.snapshots import DATABASES, SOURCE, Data, DatabaseState
+from fleetwarden.domain.rollout_state import Rollout, Stage, StoppedContainer, Task, Verb
+from fleetwarden.domain.rollouts.snapshots import SOURCE, Data
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
 STOP, START = " stop all", " start databases"
 _STEPS = {Verb.START_ALL: "the start of its old replicas", Verb.START_DATABASES: "the start of its database"}
-RUNS = "stopped_runs"  # in a rollout's evidence: when the run of each container that it has stopped had begun
 
 InBackground = Callable[[str, Callable[[Operation], str | None]], None]
 
@@ -55,7 +53,8 @@ class Snapshots:
     def _companions(self) -> Companions:
         servers = set(map(server_in, self.plan.paths)) - {""}
         others = self.plan.record.companions if self.plan.has_data else ()
-        return Companions(self._operation, self._own, servers, {each.service for each in others if not each.is_server})
+        users = {each.service for each in others if not each.is_server}
+        return Companions(self._operation, self._rollout, self._own, servers, users)
 
     @cached_property
     def _tasks(self) -> SnapshotTasks:
@@ -70,16 +69,18 @@ class Snapshots:
         return self.plan.with_jobs(record) if self._rollout.stopped_at and self._rollout.jobs else record
 
     def view(self) -> Data:
-        runs = self._rollout.evidence.get(RUNS, {})
-        is_starting = self._background.running(self._key, START)
-        others = (each for each in self._old if runs and each.labels.get(labels.ACTION) != self._key)
+        old = (each.settled for each in self._unreplaced if each.settled.labels.get(labels.ACTION) != self._key)
+        replicas = {each.id: recreate.as_found(self._operation, each) for each in old}
         data = Data(
             key=self._key,
             task=self.plan.task or Task.COPY,
-            started=next((each.name for each in others if each.started_at > runs.get(each.id, 0)), ""),
-            active=any(each.alive or each.restarts for each in self._old),
+            owner=self._operation.spec.selector,
+            started=self._started_again(replicas),
+            active=any(each.may_run for each in self._old),
             stopping=self._background.running(self._key, STOP),
-            databases=DatabaseState.STARTING if is_starting else self._companions.state,
+            containers=replicas | self._companions.as_found(self.plan.examined or {}),
+            companion_active=any(each.may_run for each in self._companions.containers),
+            companion_start=self._background.state(self._key, START),
             refusal=str(self._background.refusal(self._key, STOP) or ""),
             timeout_s=max(
                 self._block.timeout_s * self.plan.has_data, self._application.stops_for_s if self._application else 0
@@ -91,6 +92,12 @@ class Snapshots:
         obstacle = "" if self._rollout.stopped else self.plan.obstacle
         return replace(data, obstacle=obstacle or data.obstacle)
 
+    def _started_again(self, replicas: Mapping[str, StoppedContainer]) -> str:
+        """Return the name of an old replica that has run since the stop, or ""."""
+        stored = self._rollout.containers if self._rollout.stage > Stage.STOP else {}
+        runs = {container_id: each.run for container_id, each in stored.items()}
+        return next((each.name for key, each in replicas.items() if runs and each.run > runs.get(key, 0)), "")
+
     def step(self, in_background: InBackground) -> None:
         step = self._rollout.step
         assert step is not None
@@ -98,12 +105,9 @@ class Snapshots:
             self._operation.evidence[SOURCE] = self.plan.source
         try:
             if step.verb is Verb.STOP_ALL:
-                self._operation.evidence[addresses.STOPPED] = self._addresses()
-                self._operation.evidence[RUNS] = {each.id: each.started_at for each in self._old}
-                if self._companions.containers:
-                    self._operation.evidence[DATABASES] = [each.name for each in self._companions.containers]
                 in_background(STOP, self._stop)
             elif step.verb is Verb.STOP_DATABASES:
+                self._background.forget(self._key, START)
                 in_background(STOP, self._stop_companions)
             elif step.verb is Verb.START_DATABASES:
                 self._companions.start_servers()
@@ -121,19 +125,10 @@ class Snapshots:
             raise Refused(f"{what} has failed: {error}", code=SNAPSHOT_FAILED) from error
 
     def _stop_companions(self, operation: Operation) -> None:
-        self._companions.stop(operation, self.plan.examine_servers_again())
-
-    def _addresses(self) -> Json:
-        """The engine forgets them with the stop."""
-        found = filter(None, (self._operation.engine.find(f"/containers/{each.id}/json") for each in self._old))
-        return {
-            each["Id"]: addresses.to_keep(each, rollback=not self._deploys)
-            for each in found
-            if each["State"]["Running"]
-        }
+        self.plan.examine_servers_again()
+        self._companions.stop(operation)
 
     def _stop(self, operation: Operation) -> None:
-        """A reboot would start a container under the policy `always`, also on half of a restore."""
         request = operation.call.request
         leads = self._application is None or self._application.names[0] == request.target
         can_be_held = request.kind == Kind.DEPLOY and leads and self._rollout.halt is None
@@ -141,9 +136,7 @@ class Snapshots:
             if container.alive:
                 is_first = container is self._old[0]
                 hooks.pre_stop(operation, container, may_refuse=can_be_held and is_first and container.serving)
-                stop_once_saved(operation, container)
-            if container.restarts:
-                recreate.set_restart_policy(operation, container, "no")
+            stop_for_snapshot(operation, container)
 
     def _start(self) -> None:
         """A failed revert has left a new container, which must not run on the restored data."""

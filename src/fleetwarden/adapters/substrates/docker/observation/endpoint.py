@@ -17,6 +17,7 @@ from fleetwarden.adapters.substrates.docker.observation.events import EventWatch
 from fleetwarden.adapters.substrates.docker.observation.lost_networks import disconnection
 from fleetwarden.adapters.substrates.docker.observation.port_probes import PortProbes
 from fleetwarden.adapters.substrates.docker.observation.recovering import is_recovering
+from fleetwarden.adapters.substrates.docker.observation.running_rollouts import RunningRollouts
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import KeptImages
 from fleetwarden.adapters.substrates.docker.revisions.revision_files import RevisionFiles
@@ -67,6 +68,7 @@ class Endpoint:
         self.engine = engine
         self.clock = clock
         self.state = EndpointState(state_file)
+        self.rollouts = RunningRollouts()
         self.checks = ExternalChecks(self.state, clock, environment)
         self.ports = PortProbes(engine, self.state, clock, lambda: self.inventory, on_change)
         self.compose = ComposeFiles(environment)
@@ -229,7 +231,8 @@ class Endpoint:
             incurable=bool(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
-            companion=history.companion,
+            is_paused_for_copy=not container.alive and self.rollouts.has_paused(container.id),
+            resumed=history.resumed_run == container.started_at,
             recycles=restarted_cleanly and any(run.recycled for run in earlier),
         )
 

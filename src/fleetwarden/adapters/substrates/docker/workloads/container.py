@@ -188,6 +188,17 @@ class Container(Record):
         return bool(self.restart_policy)
 
     @property
+    def outlasts_stop(self) -> bool:
+        """Whether its restart policy could start it at a reboot although it was stopped."""
+        is_suspended_by_stop = self.restart_policy == "unless-stopped" and not self.start_error
+        return self.restarts and not is_suspended_by_stop
+
+    @property
+    def may_run(self) -> bool:
+        """Whether it runs, or could after a reboot."""
+        return self.alive or self.outlasts_stop
+
+    @property
     def alive(self) -> bool:
         return self.state in ("running", "paused", "restarting", "stopping")
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.adapters.substrates.docker.labels import AWAITED_BY, REPLACES, replica_name
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
-from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, Companion, EndpointState, Vanished
+from fleetwarden.adapters.substrates.docker.workloads.state import STEADY, EndpointState, Vanished
 from fleetwarden.adapters.substrates.status import roll_up
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import (
@@ -42,17 +42,13 @@ class Replica(Record):
     lacks_data: bool = False
     crashed_after_s: float | None = None  # see `ObservedInstance`
     crashes: int | None = None  # see `ObservedInstance`
-    companion: Companion | None = None
+    is_paused_for_copy: bool = False  # it is a companion that a rollout has stopped, and will start again
+    resumed: bool = False  # see `ObservedInstance`
     recycles: bool = False  # it has repeatedly exited with 0 after serving
 
     @property
     def never_ready(self) -> bool:
         return self.starting_since is not None
-
-    @property
-    def is_paused_for_copy(self) -> bool:
-        """Whether it is a database that the release of its application has stopped, and will start again."""
-        return self.companion is not None and self.companion.paused and not self.container.alive
 
     @property
     def proves_revision(self) -> bool:
@@ -151,7 +147,7 @@ def _instance(replica: Replica) -> ObservedInstance:
         recovering=(replica.starting_since or 0) > replica.container.started_at,
         reports_recovery=replica.reports_recovery,
         start_period_s=replica.container.start_period_s,
-        resumed=replica.companion is not None and replica.companion.resumed_run == replica.container.started_at,
+        resumed=replica.resumed,
         unchecked=not replica.container.health,
         left_exited=replica.container.state == "exited" and bool(replica.on_request_only) and not replica.job,
     )

@@ -1,7 +1,7 @@
 """Facts that the engine forgets: why a container exited, which revisions have served and which checks have passed.
 
-There is one file per endpoint. Losing the file is safe: an exit without a known cause is left alone, and a
-rollback without a recorded image is refused.
+There is one file per endpoint, and it is a cache: the store has what a rollout needs to finish. Without the file, an
+exit without a known cause is left alone, and a rollback without a recorded image is refused.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -39,17 +39,6 @@ class PortWait(NamedTuple):
     limit_s: float
 
 
-class Companion(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The part of a companion, such as a database server, in the latest release of its application."""
-
-    release: str  # the id of that application, or the key of the action
-    ports: tuple[int, ...] = ()
-    paused: bool = False  # from before its stop until it takes connections again
-    stays_stopped: bool = False  # it did not run before that stop
-    addresses: Mapping[str, str] = {}  # before that stop, by network
-    resumed_run: Micros = -1  # the start time of the run that the plane has begun after that stop
-
-
 class History(msgspec.Struct, frozen=True, omit_defaults=True):
     """The latest events of a container, by the engine's clock, and the plane's own request to end a run."""
 
@@ -76,7 +65,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     held_deploy: tuple[str, Micros, str, str] = ("", -1, "", "")  # its key, the run, a bind source, and the reason
     listened: bool = False  # a probe has seen it listen on a port, so it may have served
     port_wait: PortWait | None = None
-    companion: Companion | None = None
+    resumed_run: Micros = -1  # the start time of a run that the plane has begun after a copy of its data
     committed: bool = False  # it has taken the place of an old container, even if that could not be removed
     replaced_image: str = ""  # the id of the one that its rollback has left
 
@@ -134,14 +123,11 @@ class CopyFacts(msgspec.Struct, frozen=True, omit_defaults=True):
 
     complete: bool = True
     size_kb: int | None = None
-    unrestored: bool = False  # the service may lack its content, as after a restore from it that has not succeeded
     unreturned: tuple[str, ...] = ()  # the first of its files from outside the volumes that the next container lacked
-    spared: bool = False  # its service's latest deploy has found it among `Rollout.spared`
     left_out: Mapping[str, str] = {}  # see `Snapshot`, also for the next
     failure: str = ""
     image: str = ""  # the short id of the image that wrote the data, if a restore has set that aside
     places: Mapping[str, str] = {}  # see `Places`
-    locked: tuple[str, ...] = ()  # the ids of the containers that its restore has locked
     room_until: Micros = 0  # until then, it holds the disk space for its restore
     crash: Vanished | None = None  # the one after which it was taken, until the service runs again
 
@@ -527,6 +513,11 @@ class EndpointState:
         with self._lock:
             self._dirty |= self.check(selector) != digest
             self._content.checks[selector] = digest
+
+    def rewrite(self) -> None:
+        """Save the file in today's format."""
+        self._dirty = True
+        self.save()
 
     def save(self) -> None:
         with self._lock:
