@@ -9,7 +9,7 @@ from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
 from tests.histories.guarantees import messages, stored
-from tests.histories.guarantees.simulated.world import play
+from tests.histories.guarantees.simulated.world import play, play_to_end
 from tests.histories.guarantees.story import (
     generate,
     generate_application,
@@ -46,7 +46,7 @@ def _show(story, rule):
 def _survey(generate, seeds, processes, *, listed):
     histories, lines = Counter(), []
     with ProcessPoolExecutor(processes) as pool:
-        for seed, (found, trace) in zip(seeds, pool.map(play, map(generate, seeds)), strict=True):
+        for seed, (found, trace) in zip(seeds, pool.map(play_to_end, map(generate, seeds)), strict=True):
             lines += messages.lines_of(trace) * listed
             histories["failed" if found else "passed"] += 1
             sys.stdout.writelines(f"{seed} {generate(seed).platform}: {each}\n" for each in found)

@@ -26,6 +26,7 @@ HARMLESS = {"pause", "stop_one", "recycling", "load", "vote", "freeze", "prune",
 HARMLESS |= {"extra_network", "rename_network", "invalid_entry"}
 UNOBSERVABLE = {"engine_outage", "lost_route"}
 RELEASES = {"release", "outside_release", "edit", "revert"}
+BAD_BUILDS = {"crash", "late", "quits", "mute", "breaks"}
 BY_HAND = {"rollback", "clear", "stop", "recreate", "outside_release", "revert"}  # each may start a build of its choice
 RULES = {
     "silent_outage": 1,
@@ -217,7 +218,8 @@ class Oracle:
         return needs and any(each.at > since for each in ended)
 
     def _stops_for_snapshot(self, shape):
-        return any("snapshot" in dict(self.story.shape(name).rollout) for name in self.story.application(shape.name))
+        members = self.story.application(shape.name)
+        return shape.is_companion or any("snapshot" in dict(self.story.shape(name).rollout) for name in members)
 
     def _is_copying(self):
         return any(
@@ -553,6 +555,7 @@ class Oracle:
         for stop in (each for each in self.world.interruptions if each.service in self._states):
             shape, age_s = self.story.shape(stop.service), stop.at - stop.started_at
             self._require(stop.phase != "on damaged data", "damaged_data", shape.name, "was started in a restore")
+            self._require(stop.phase != "beside another server", "damaged_data", shape.name, "runs twice on its volume")
             fits = stop.phase != "on unfit data" or self._had_chosen_build(shape.name, stop.at)
             self._require(fits, "damaged_data", shape.name, f"{stop.build.tag} was started on data of another build")
             warnings = (each["text"] for _, each in self.world.messages if each["severity"] == "warning")
@@ -908,6 +911,8 @@ class Oracle:
         )
         if any(each.value == "errors" for each in events):
             return True
+        if any(each.value in BAD_BUILDS for each in events) and self._was_released_without_copy(shape.name):
+            return True  # its data is at risk
         if asks or not (len(events) == 1 and kinds == {"release"}):
             drift = shape.autoscaled and "pause" in kinds  # the plane owns its count
             return drift or bool(kinds - HARMLESS) or "pause" in self._kinds_needed(shape.name, 0, at)
@@ -922,7 +927,9 @@ class Oracle:
                 ready = any(self._ready_between(name, ended - self._lag_s - PROBES_S, ended + 1))
                 self._require(ready, "false_success", name, f"passed {watch['id']} with no ready replica")
                 seen = {run for runs in self._runs_between(name, began, ended) for run in runs}
-                ending = {run.started_at for run in seen if run.build.behaviour in ("late", "quits")}
+                # A service that exits with 0 by design does just what a build that quits does.
+                faulty = ("late",) if "recycling" in self._kinds(name, began, ended) else ("late", "quits")
+                ending = {run.started_at for run in seen if run.build.behaviour in faulty}
                 whole = not watch["replica"] or self.story.shape(name).replicas == 1
                 deploys = (each for each in actions if (each["kind"], each["target"]) == ("deploy_service", name))
                 of_next = any(
@@ -1138,7 +1145,8 @@ class Oracle:
         members = [self.story.shape(each) for each in self.story.application(name)]
         is_copied = self.story.platform == COMPOSE and any("snapshot" in dict(each.rollout) for each in members)
         needed = {each for member in members for each in self.story.dependencies(member.name)}
-        has_server = any(self.story.shape(each).volume for each in needed - {each.name for each in members})
+        shared = needed - {*self.story.companions, *(each.name for each in members)}
+        has_server = any(self.story.shape(each).volume for each in shared)
         has_gap = any(DATABASES.get(each.database) or (each.volume and not is_copied) for each in members)
         return (has_server or has_gap) and any(self._kinds(each.name, 0) & RELEASES for each in members)
 

@@ -73,6 +73,7 @@ class Shape:
     image_of: str = ""  # it runs the image of that service, on its data; as a job it migrates, and that one awaits it
     own_image: bool = False  # such a job has another image, which is released in one set with that service's
     own_tag: str = ""  # that image has this tag, in the service's repository
+    is_companion: bool = False  # a server with one database, which is stopped and copied with the services that need it
 
     __repr__ = _brief
 
@@ -106,6 +107,7 @@ class Story:
     clock_errors: tuple[tuple[int, int], ...] = ()  # from this second on, the host's clock is ahead by so many
     window_at: int | None = None  # the daily window for deploys opens so many seconds after the world's beginning
     monitoring: str = ""  # "alerts" fire while requests get errors; with "playbook", one rolls the release back
+    loses_state_at: tuple[int, ...] = ()  # at these edges of writes, the plane is killed and loses its Docker state
 
     __repr__ = _brief
 
@@ -117,12 +119,16 @@ class Story:
         needs = self.shape(name).needs
         return [needs, *self.dependencies(needs)] if needs else []
 
+    @property
+    def companions(self):
+        return [each.name for each in self.shapes if each.is_companion]
+
     def may_hold_data(self, shape):
         return any(self.shape(name).volume for name in (shape.name, *self.dependencies(shape.name)))
 
     def has_data_elsewhere(self, name):
         """Beside the volume of its application."""
-        needed = set(self.dependencies(name)) - set(self.application(name))
+        needed = set(self.dependencies(name)) - {*self.application(name), *self.companions}
         return DATABASES.get(self.shape(name).database, False) or any(self.shape(each).volume for each in needed)
 
     def application(self, name):
@@ -393,6 +399,35 @@ def generate_symptoms(seed):
 
 
 def generate_application(seed):
+    """The story of an application. A third lose the plane's Docker state, and a quarter have their own database."""
+    random = Random(f"companions {seed}")
+    story = _with_own_database(random) if random.random() < 0.25 else _application(seed)
+    if seed % 3:
+        return story
+    return replace(story, loses_state_at=tuple(sorted(random.sample(range(1, 120), 2))))
+
+
+def _with_own_database(random):
+    """The database has an update of its own beside that of its application, which may not declare that it needs it."""
+    story = _application(random.randrange(10**9))
+    while not _may_own_database(story):
+        story = _application(random.randrange(10**9))
+    is_declared = random.random() < 0.5
+    shapes = (replace(each, declares_need=is_declared) if each.needs == "db" else each for each in story.shapes)
+    story = replace(story, shapes=tuple(replace(each, is_companion=each.name == "db") for each in shapes))
+    released_at = next((each.at for each in story.events if (each.kind, each.service) == ("release", "web")), 3)
+    update = Event(released_at + random.choice((0, 0, 30, 60)), "release", "db", 0, "good")
+    is_present = all(each.kinds.isdisjoint({"pause", "stop", "remove"}) for each in story.events_of("db"))
+    events = (*story.events, update) if is_present else story.events
+    return replace(story, events=tuple(sorted(events, key=lambda event: event.at)))
+
+
+def _may_own_database(story):
+    web = story.shape("web")
+    return story.platform == COMPOSE and (web.needs, web.replicas) == ("db", 1) and "snapshot" in dict(web.rollout)
+
+
+def _application(seed):
     """A web service and its queue that follow one image, perhaps with a migration job, in the events of `generate`."""
     random = Random(f"application {seed}")
     story = _without_snapshots(seed, random.choice((COMPOSE, COMPOSE, COMPOSE, SWARM)))
@@ -440,7 +475,7 @@ def generate_fixes(seed):
     """An application with a snapshot, whose bad release is followed by fixes that may fail too."""
     random, story = Random(f"fixes {seed}"), None
     while story is None or "snapshot" not in dict(story.shape("web").rollout):
-        story = generate_application(random.randrange(10**9))
+        story = _application(random.randrange(10**9))
     bad = ("late", "late", "crash", *["mute"] * bool(story.shape("web").probed_by))
     builds = [random.choice(bad), *random.choices(("late", "crash", "crash", "good"), k=random.randint(1, 3))]
     events = [Event(3 + 500 * number, "release", "web", 0, build) for number, build in enumerate(builds)]
@@ -458,7 +493,7 @@ def generate_decisions(seed):
     """A bad release of an application with a job or a snapshot, a fix that may need a person, and what they decide."""
     random, story = Random(f"decisions {seed}"), None
     while story is None or not dict(story.shape("web").rollout).keys() & {"jobs", "snapshot"}:
-        story = generate_application(random.randrange(10**9))
+        story = _application(random.randrange(10**9))
     shapes = [each for each in story.shapes if each.name != "worker"]
     if random.random() < 0.5:
         database = random.choice(list(DATABASES))
@@ -495,7 +530,7 @@ def generate_interruptions(seed):
     """One release of an application with a job or a snapshot, which something interrupts on its way."""
     random, story = Random(f"interruptions {seed}"), None
     while story is None or not dict(story.shape("web").rollout).keys() & {"jobs", "snapshot"}:
-        story = generate_application(random.randrange(10**9))
+        story = _application(random.randrange(10**9))
     builds = [
         each
         for each in ("good", "migrates", "migrates", "crash", "late")

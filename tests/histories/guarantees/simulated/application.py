@@ -126,6 +126,18 @@ class Application:
         if phase := "on damaged data" if owner.schema == DAMAGED else "on unfit data" * (unfit and not self.shape.job):
             self.log.append(Interruption(self.now(), self.shape.name, phase, process.build, self.now()))
 
+    def note_servers(self):
+        """Of each start, so that an overlap counts however brief it is."""
+        shape, alive = self.shape, [each for each in self.processes if each.alive]
+        runs_alone = shape.volume and shape.replicas == 1 and not (shape.autoscaled or "order" in dict(shape.rollout))
+        if runs_alone and alive[1:]:
+            self.log.append(Interruption(self.now(), shape.name, "beside another server", alive[-1].build, self.now()))
+
+    def note_restore(self):
+        """A restore writes its files with those of its application."""
+        for process in (each for each in self.processes if each.alive):
+            self.log.append(Interruption(self.now(), self.shape.name, "on damaged data", process.build, self.now()))
+
     def restored(self, newest):
         self.undone, self.newest = self.undone | set(range(newest + 1, self.newest + 1)), newest
 

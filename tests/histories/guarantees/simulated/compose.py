@@ -66,6 +66,7 @@ class Container:
         self.inode, self.listing = application.inode, application.shape.bind and self.engine.listing(self)
         if not by_hand:
             application.note_start(self.process)
+        application.note_servers()
         if self.config.get("Healthcheck"):
             self.health = Health(self.process, self.health.log if self.health else ())
         self.emit("start")
@@ -494,9 +495,12 @@ class Compose(Engine):
             raise refusal(409, f"the name {name} is in use")
 
     def get_networks(self, name, *_):
-        return {"Name": name}
+        return {"Name": name, "Driver": "bridge", "IPAM": {}}
 
     get_volumes = get_networks
+
+    def get_system(self, *_):
+        return {"Volumes": []}
 
     def post_networks_connect(self, name, body, _query):
         container = self._named(body["Container"])

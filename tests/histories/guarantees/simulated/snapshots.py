@@ -65,7 +65,11 @@ class Copier(Task):
         sources = {each["Target"].removeprefix("/fleetwarden/"): each["Source"] for each in self.mounts}
         job = json.loads(dict(each.split("=", 1) for each in body["Env"])["JOB"])
         target, source = (f"fleetwarden-snapshot-{job[role].removeprefix('store/')}" for role in ("target", "source"))
-        self.data, self.target = engine.applications[sources["data/0"].split("/")[-1]], engine.volumes[target]
+        owners = [engine.applications.get(name.split("/")[-1]) for point, name in sources.items() if "data/" in point]
+        owners = list(filter(None, owners))
+        self.data = next((each for each in owners if not each.shape.is_companion), owners[0])
+        self._companions = [each for each in owners if each.shape.is_companion and each is not self.data]
+        self.target = engine.volumes[target]
         self.target["service"] = self.data.shape.name
         self.source = engine.volumes.get(source, {})
         self._repeats = str(job["repeats"])
@@ -95,6 +99,8 @@ class Copier(Task):
         return json.loads(self.output())
 
     def tick(self, now):
+        for companion in self._companions if self.state == "running" and self.kind == "restore" else ():
+            companion.note_restore()
         if now < self.started_at + (1 if self.kind == "check" else TASK_S) or self.state != "running":
             return
         super().tick(now)

@@ -37,6 +37,10 @@ def _submit(_pool, probe):
     return future
 
 
+def _in_turn(work, items):
+    return [work(each) for each in items]
+
+
 class Client(Engine):
     def __init__(self, transport):
         super().__init__({}, "unix:///simulated")
@@ -114,17 +118,23 @@ class Rejection:
             raise refusal(500, "internal error")
 
 
-def _shared_databases():
-    """Each dependency with a volume stands for a database that others use too. Released versions decide elsewhere."""
-    if find_spec("fleetwarden.adapters.substrates.docker.data.databases"):
+def _shared_databases(applications):
+    """A dependency with a volume is a database that others use too, unless it is a companion."""
+    if find_spec("fleetwarden.adapters.substrates.docker.data.databases"):  # released versions decide there
         return [patch("fleetwarden.adapters.substrates.docker.data.databases._is_server", lambda _: False)]
     servers = import_module("fleetwarden.domain.protection.servers")
+    own_obstacle = servers.Servers._obstacle
+
+    def obstacle(own, server):
+        is_companion = server.service in applications and applications[server.service].shape.is_companion
+        return own_obstacle(own, server) if is_companion else own._facts.uncopied or servers.Cause.SEVERAL_DATABASES
+
     return [
         patch.object(servers.Servers, "_is_server", lambda _, workload: bool(workload.mounts)),
-        patch.object(
-            servers.Servers, "_obstacle", lambda own, _: own._facts.uncopied or servers.Cause.SEVERAL_DATABASES
-        ),
-        patch("fleetwarden.adapters.substrates.docker.data.examination.side_by_side", map),
+        patch.object(servers.Servers, "_obstacle", obstacle),
+        patch("fleetwarden.adapters.substrates.docker.data.companions.side_by_side", _in_turn),
+        patch("fleetwarden.adapters.substrates.docker.data.companions.Companions._await_ready", lambda *_: None),
+        patch("fleetwarden.adapters.substrates.docker.data.examination.side_by_side", _in_turn),
     ]
 
 
@@ -141,7 +151,7 @@ class Transport:
             patch.object(helper_containers, "helper_image", lambda _: "helper"),
             patch.object(helper_containers, "run", self._run_helper),
             patch.object(snapshot_tasks, "Thread", InlineThread),
-            *_shared_databases(),
+            *_shared_databases(getattr(self.engine, "applications", {})),
             patch.object(saved_files, "save", lambda *_: ""),
             patch.object(port_probes, "is_probed", self._listens),
             patch.object(port_probes.PortProbes, "_begin", lambda _probes, _container, work: work()),
@@ -163,7 +173,11 @@ class Transport:
         return {"ports": ports, "listened": process.responds} if process.alive else {}
 
     def _run_helper(self, _engine, name, body, _timeout_s):
-        """A snapshot's volume stands for its files, so only a helper that takes a copy has anything to do."""
+        """A snapshot's volume stands for its files, so only a helper that takes a copy has any effect."""
+        if body["Entrypoint"][-1] == "users" and any(
+            each.shape.is_companion for each in self.engine.applications.values()
+        ):
+            return {"ports": [], "peers": [], "called": [], "contacts": [], "databases": 1, "is_server": False}, ""
         return Copier(self.engine, name, body).take() if body["Entrypoint"][-1] == "take" else {}, ""
 
     def discovery_patches(self):

@@ -8,6 +8,7 @@ import re
 import shutil
 import sqlite3
 import tempfile
+import traceback
 from contextlib import ExitStack, closing, redirect_stderr, redirect_stdout
 from functools import cache
 from pathlib import Path
@@ -76,7 +77,13 @@ def _empty_store():
         return Path(folder, "fleet.db").read_bytes()
 
 
+class Killed(BaseException):
+    pass
+
+
 class SimulatedWorld(ExitStack):
+    """From the first event on, each write to the engine has two edges. At those in `kills_at`, the plane is killed."""
+
     slack_s = 2 * BUSY_STEP_S
 
     def __init__(self, story):
@@ -88,6 +95,7 @@ class SimulatedWorld(ExitStack):
         self.messages, self.interruptions, self.registry, self.plane = [], [], Registry(), None
         self.managed, self.twin = self._platform(self.interruptions), self._platform([])
         self._transport, self._writable, self._busy_until = Transport(self.managed), True, 0
+        self.kills_at, self.edges, self._is_in_pass = story.loses_state_at, 0, False
         self._monitoring = Monitoring(self)
         self.requests = self._monitoring.requests
         self._power_cut_at = None  # unless the plane stops a container before
@@ -165,6 +173,8 @@ class SimulatedWorld(ExitStack):
         parts = {"store": store, "clock": self.host_clock, "ids": self.ids, "signals": self.signals}
         self.plane, transact = bootstrap.Plane(load_settings(self.folder, given), **parts), store.transact
         store.transact = lambda *arguments, **more: transact(*arguments, **more) if self._writable else self._refuse()
+        if self.kills_at:
+            self.plane._take_over()
         self._turns = []
         self.plane._rollouts._runner, self.plane._rollouts._patient = self._turns.append, False
         fleet = self.plane.configuration.current().fleet
@@ -224,7 +234,33 @@ class SimulatedWorld(ExitStack):
         self.managed.reboot()
         self.twin.reboot()
 
+    def _at_write(self, path):
+        if not path.endswith("/tag") and self._is_in_pass:  # any observation may renew a tag
+            self.edges += 1
+            if self.edges in self.kills_at:
+                self._writable = self.managed.powered = False
+                raise Killed
+
     def _run_passes(self, *, periodic):
+        was_writable, self._is_in_pass = self._writable, True
+        try:
+            self._run_due_passes(periodic=periodic)
+        except Killed:
+            self._is_in_pass = False
+            self._replace_killed_plane()
+            self._writable = was_writable
+        self._is_in_pass = False
+
+    def _replace_killed_plane(self):
+        lock, self.plane._liveness = self.plane._liveness, None
+        os.close(lock._descriptor)  # as the kernel does
+        self._stop_plane()
+        for file in self.folder.glob("docker/*.json") if self.story.loses_state_at else ():
+            file.unlink()
+        self._writable = self.managed.powered = True
+        self._start_plane()
+
+    def _run_due_passes(self, *, periodic):
         now = self.now()
         due = {name for name, at in self._due.items() if at <= now} if periodic else set()
         self._due |= {name: now + self._intervals[name] - 2 for name in due}
@@ -242,6 +278,8 @@ class SimulatedWorld(ExitStack):
             due = ()
 
     def begin(self, event, build=None):
+        if self.kills_at:
+            self._transport.at_write = self._at_write
         shape = self.story.shape(event.service) if event.service else None
         if build is not None:
             self._release(shape, build, outside=event.kind == "outside_release")
@@ -360,7 +398,8 @@ class SimulatedWorld(ExitStack):
         response = _clients[0].get(
             f"/api/fleet{path}", headers={"Authorization": f"Bearer {os.environ['FLEET_TOKEN']}"}
         )
-        assert response.status_code == 200, response.text
+        errors = [each["exception"] for each in self.logs if "exception" in each] if response.is_error else []
+        assert response.status_code == 200, (response.text, errors[-1:])
         return json.loads(self.host_clock.in_true_time(response.text))
 
     def command(self, *words):
@@ -382,3 +421,11 @@ def play(story):
             :1
         ]
         return findings, history.oracle.trace()
+
+
+def play_to_end(story):
+    """Like `play`, for a survey: an error becomes a finding of its history."""
+    try:
+        return play(story)
+    except Exception:  # noqa: BLE001 - it is reported
+        return [Finding("exception", "", traceback.format_exc()[-600:])], ""

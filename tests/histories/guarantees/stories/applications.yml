@@ -627,3 +627,60 @@
     - {at: 300, kind: crash_all, service: queue, value: 1}
     - {at: 400, kind: release, service: web, value: good}
     - {at: 600, kind: restore, service: queue, value: ''}
+7100126:
+  platform: compose
+  shapes:
+    - {name: db, volume: true}
+    - {name: web, volume: true, needs: db, probed_by: plane, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, released_by: follow, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: quits}
+    - {at: 143, kind: engine_outage, lasts_s: 20}
+    - {at: 356, kind: failing_starts, service: web, lasts_s: .inf, value: times_out}
+    - {at: 400, kind: release, service: web, value: quits}
+    - {at: 411, kind: plane_outage, lasts_s: 100}
+7100345:
+  platform: compose
+  shapes:
+    - {name: web, volume: true, probed_by: plane, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, probed_by: '', released_by: follow, image_of: web}
+    - {name: worker, probed_by: '', start_period_s: 150, released_by: follow}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: quits}
+    - {at: 3, kind: release, service: worker, value: late}
+    - {at: 3, kind: recycling, service: worker, lasts_s: .inf}
+    - {at: 90, kind: release, service: web, value: good}
+    - {at: 146, kind: rollout, service: worker, value: pause}
+    - {at: 180, kind: crash, service: worker, value: 1}
+    - {at: 180, kind: slow_stop, service: worker, lasts_s: 200}
+    - {at: 527, kind: release, service: worker, value: good}
+    - {at: 544, kind: release, service: worker, value: quits}
+7100199:
+  platform: compose
+  shapes:
+    - {name: web, restart_policy: false, released_by: follow, rollout: [[jobs, run]]}
+    - {name: queue, needs: web, released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: mute}
+    - {at: 34, kind: crash_all, service: web, value: 137}
+    - {at: 34, kind: slow_stop, service: web, lasts_s: .inf}
+    - {at: 177, kind: engine_outage, lasts_s: 20}
+    - {at: 320, kind: registry_outage, lasts_s: 200}
+    - {at: 323, kind: freeze, lasts_s: 60}
+  restarts_per_hour: 3
+7100200:
+  platform: compose
+  shapes:
+    - {name: web, replicas: 2, volume: true, start_period_s: 150, restart_policy: false, released_by: follow, autoscaled: true, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, released_by: follow, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 34, kind: invalid_entry, service: web, lasts_s: .inf}
+    - {at: 400, kind: release, service: web, value: good}
+    - {at: 490, kind: plane_outage, lasts_s: 100}
