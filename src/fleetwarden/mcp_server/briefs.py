@@ -6,7 +6,7 @@ from typing import Any
 
 from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.mcp_server.size import Json, shortened
-from fleetwarden.presentation.labels import counted, setting_change
+from fleetwarden.presentation.labels import counted, outcome_facts, setting_change
 
 Item = Mapping[str, Any]
 RECORD_FIELDS = {
@@ -163,6 +163,7 @@ def incident_detail(item: Item) -> Json:
     return {
         **incident(item),
         **picked(item, "impact", "resolved_at", "merged_into", "output", "approvals"),
+        **{term.lower(): text for term, text in outcome_facts(item).items()},
         "services": [f"{each['name']}: {each['ready']} of {each['total']} ready" for each in item["services"]],
         "timeline": [" ".join(filter(None, (each["at"], each["ref"], each["text"]))) for each in item["timeline"]],
     }

@@ -34,7 +34,7 @@ class InstanceEvidence(Record):
     cut: bool = False
     partly_masked: tuple[str, ...] = ()
     unmasked: tuple[str, ...] = ()
-    since_restart: int = 0  # how many of the last lines are of the present run, if the platform has restarted it
+    crash_lines: tuple[str, ...] = ()  # like `lines`, but up to its last crash, if the platform has restarted it since
     warnings: tuple[str, ...] = ()  # the platform's own events about the replica, masked, oldest first
 
     def __repr__(self) -> str:

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
+from fleetwarden.presentation.labels import outcome_facts
+
 _MARKUP = re.compile(r"[\\`*_\[\]<>|&~]")
 
 
@@ -20,6 +22,7 @@ def markdown(incident: Mapping[str, Any]) -> str:
         "Merged into": incident["merged_into"],
         "Impact": incident["impact"],
         "Cause": incident["cause"],
+        **outcome_facts(incident),
         "Blocked by": incident["blocked_by"],
         "Next step": "; ".join(step["label"] for step in incident["next_steps"]),
     }

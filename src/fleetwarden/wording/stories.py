@@ -16,12 +16,13 @@ from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Inciden
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.agenda import ReportLine, Topic, local_time
-from fleetwarden.domain.messages.model import FailedRelease, IncidentFacts
+from fleetwarden.domain.messages.model import IncidentFacts
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.policy.approvers import describe_needed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause
+from fleetwarden.domain.releases.outcome import ReleaseOutcome
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.presentation.times import spelled
 from fleetwarden.wording.effects import effect_lines
@@ -205,14 +206,10 @@ def incident_ended(facts: IncidentFacts, speaker: Speaker, *, was_told: bool) ->
     if incident.services and all(each.withdrawn for each in incident.services):
         verb = "is" if incident.affected == 1 else "are"
         return Text(title=f"{names} {verb} stopped or removed. No action needed", details=_sentences([incident.title]))
-    if doubted := [each.name for each in _reported(incident) if each.name in facts.not_serving]:
-        past = (
-            [] if failed is None else [f"{failed.version} {failed.release.ending}", *map(speaker.whole, failed.notes)]
-        )
-        verb = "is" if len(doubted) == 1 else "are"
-        return Text(
-            title=f"{listed(doubted)} had recovered, but {verb} not seen to serve now", details=_sentences(past)
-        )
+    doubted = [each.name for each in _reported(incident) if each.name in facts.not_serving]
+    doubt = doubted and f"{listed(doubted)} had recovered, but {'are' if doubted[1:] else 'is'} not seen to serve now"
+    if doubt and failed is None:
+        return Text(title=doubt)
     if failed is None and incident.kind is IncidentKind.UNOBSERVED:  # nothing has shown that the services were down
         return Text(title=f"{names} can be observed again, and {'is' if incident.affected == 1 else 'are'} up")
     if failed is None:
@@ -226,8 +223,9 @@ def incident_ended(facts: IncidentFacts, speaker: Speaker, *, was_told: bool) ->
     is_timed = failed.release.ready_at is None and failed.release.cause is not FailureCause.PORT
     duration = _duration(incident) if is_timed and not was_told else ""
     declared = failed.declared_by and f"{failed.declared_by} still declares {failed.version}, so correct it there"
-    details = _sentences([duration, *_notes(facts, speaker, cause_is_shown=not knows_cause), declared or barred])
-    return Text(title=_outcome(failed), cause=cause, output=output, details=details)
+    past = f"{failed.version} {failed.release.ending}" if doubt else duration
+    details = _sentences([past, *_notes(facts, speaker, cause_is_shown=not knows_cause), declared or barred])
+    return Text(title=doubt or _outcome(failed), cause=cause, output=output, details=details)
 
 
 def _reported(incident: Incident) -> list[Affected]:
@@ -244,7 +242,7 @@ def _recovery(incident: Incident) -> str:
     return f"{listed(names)} {'is' if len(names) == 1 else 'are'} up again"
 
 
-def _outcome(failed: FailedRelease) -> str:
+def _outcome(failed: ReleaseOutcome) -> str:
     """Say what runs after a failed release."""
     release, name = failed.release, failed.service
     event = f"{failed.version} {release.ending}"

@@ -7,11 +7,13 @@ from fleetwarden.app.auth.identity import Caller, Role, require
 from fleetwarden.app.console.activity import TOPICS, merged
 from fleetwarden.app.fleet.timeline import Milestone, steps_of
 from fleetwarden.controllers.state.application_reports import record_of
+from fleetwarden.controllers.state.outcomes import people_of
 from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.identifiers import Micros, rfc3339, show_id
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState, Phase
 from fleetwarden.domain.releases.history import History, Origin, Release
+from fleetwarden.domain.releases.outcome import People
 from fleetwarden.domain.updates.changes import Result, VersionChange, result_of, version_change
 from fleetwarden.domain.watches.watch import DeployWatch, WatchStatus
 from fleetwarden.ports.activity import Table
@@ -25,7 +27,7 @@ _UNFINISHED = (Result.ROLLING_OUT, Result.WATCHING)
 class FleetRelease(NamedTuple):
     """One service's release. The members of an application's release share `key`.
 
-    `by` is the person or the other tool that has made it, and "" if the plane has. `record` is the id of its story.
+    `record` is the id of its story.
     """
 
     service: str
@@ -34,7 +36,7 @@ class FleetRelease(NamedTuple):
     change: VersionChange
     result: Result
     is_rollback: bool
-    by: str
+    people: People
     problem: str
     record: str
     steps: Sequence[Milestone] = ()
@@ -101,7 +103,6 @@ def _past(tx: Tx, table: Table, seq: int, at: Micros) -> FleetRelease | None:
 
 def _of_release(tx: Tx, history: History, release: Release) -> FleetRelease:
     action = record_of(tx, release)
-    by = action.request.requested_by if action is not None and action.request.is_manual else ""
     record = "" if release.watch_seq is None else show_id("V", release.watch_seq)
     is_open = release.phase in (Phase.ROLLING, Phase.WATCHING)
     return FleetRelease(
@@ -111,7 +112,7 @@ def _of_release(tx: Tx, history: History, release: Release) -> FleetRelease:
         change=version_change(history, release, tx.updates.get(history.service)),
         result=result_of(history, release),
         is_rollback=release.is_rollback,
-        by=release.tool or "another tool" if release.origin is Origin.EXTERNAL else by,
+        people=people_of(tx, history, release),
         problem=in_full(release.failure.reason) if release.failure else release.unrestored,
         record=record if action is None else action.id,
         steps=steps_of(release, None if action is None else action.rollout) if is_open else (),
@@ -139,7 +140,7 @@ def _of_records(service: str, at: Micros, action: OutboxRecord | None, watch: De
         change=VersionChange(before=_tag(before), after=_tag(after), notes=""),
         result=result,
         is_rollback=action is not None and action.request.kind == Kind.ROLLBACK,
-        by=by,
+        people=People(deployed_by=by),
         problem=problem,
         record=record,
     )

@@ -12,14 +12,17 @@ from fleetwarden.app.responses.concerns import Concerns
 from fleetwarden.app.responses.core import PageOf
 from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.state.names import incident_names
+from fleetwarden.controllers.state.outcomes import outcome_behind
 from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
 from fleetwarden.domain.incidents import wording
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
 from fleetwarden.domain.incidents.situation import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.releases.names import Names, named
+from fleetwarden.domain.releases.outcome import ReleaseOutcome
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.wording.outcomes import outcome_lines
 from fleetwarden.wording.outputs import in_full
 
 
@@ -97,13 +100,28 @@ def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
     output, names = to_builtins(incident.output), incident_names(tx, [incident])[incident.seq]
     if output is not None:
         output |= {name: list(output[name]) for name in ("lines", "warnings")}
+    outcome = outcome_behind(tx, incident)
     return {
         **incident_view(incident, names),
         "services": list(to_builtins(incident.services)),
         "output": output,
         "approvals": pending,
+        "outcome": None if outcome is None else _outcome_view(outcome),
         "tried": _entries(incident.tried, names),
         "timeline": _entries(sorted((*incident.entries, *incident.tried), key=lambda entry: entry.at), names),
+    }
+
+
+def _outcome_view(outcome: ReleaseOutcome) -> responses.Outcome:
+    return {
+        "service": outcome.service,
+        "version": outcome.version,
+        "runs": dict(outcome.runs),
+        "later_writes": dict(outcome.later_writes),
+        "deployed_by": outcome.people.deployed_by,
+        "rolled_back_by": outcome.people.rolled_back_by,
+        "approved_by": list(outcome.people.approved_by),
+        "facts": outcome_lines(outcome),
     }
 
 

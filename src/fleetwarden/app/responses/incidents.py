@@ -1,6 +1,6 @@
 """Response types for incidents."""
 
-from typing import Literal, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 from fleetwarden.app.responses.fields import Time
 from fleetwarden.domain.incidents.model import IncidentKind, Remedy
@@ -77,11 +77,29 @@ class Incident(TypedDict):
     next_steps: list[IncidentStep]
 
 
+class Outcome(TypedDict):
+    """What has become of the failed release behind an incident. `service` is the member that has failed.
+
+    `runs` has each member's present version, and `later_writes` the id of its snapshot with the writes that a restore
+    has set aside. `facts` has all this as short lines, by their terms.
+    """
+
+    service: str
+    version: str
+    runs: dict[str, str]
+    later_writes: dict[str, str]
+    deployed_by: str
+    rolled_back_by: str
+    approved_by: list[str]
+    facts: dict[str, str]
+
+
 class IncidentDetail(Incident):
     """`approvals` are those of the plane's own repairs that wait. `tried` has the actions of the timeline."""
 
     services: list[AffectedService]
     output: LastOutput | None
     approvals: list[str]
+    outcome: NotRequired[Outcome | None]
     tried: list[TimelineEntry]
     timeline: list[TimelineEntry]

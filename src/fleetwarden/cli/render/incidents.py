@@ -6,6 +6,7 @@ from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.help_entries import help_commands
+from fleetwarden.presentation.labels import outcome_facts
 from fleetwarden.presentation.times import ago, localised, zoned
 
 _TONES = {"open": "bad", "recovering": "warn", "resolved": "good"}
@@ -42,6 +43,7 @@ def show_incident(screen: Screen, incident: Item, now: datetime | None, words: C
         "Merged into": incident["merged_into"],
         "Impact": incident["impact"],
         "Cause": incident["cause"],
+        **outcome_facts(incident),
         "Now": incident["progress"],
         "Blocked by": incident["blocked_by"],
         "Approvals": " ".join(incident["approvals"]) if incident["approvals"][1:] else "",

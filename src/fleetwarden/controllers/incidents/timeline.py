@@ -12,7 +12,7 @@ from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.rollouts.report import failure_report
 from fleetwarden.domain.sentences import clipped
-from fleetwarden.domain.watches.watch import WatchStatus
+from fleetwarden.domain.watches.watch import DeployWatch, WatchStatus
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
 
@@ -59,19 +59,21 @@ def _described(request: ActionRequest) -> str:
 
 
 def _tried(tx: Tx, record: OutboxRecord) -> Entry:
-    """Return the line of the timeline for an action and its result."""
+    """Return the line of the timeline for an action and its result. A failure has its own time."""
     request, outcome = record.request, record.outcome
     by = f" by {request.asked_by}" if request.is_manual else ""
-    result, cause = _result(tx, record)
+    watch = tx.watches.of_action(record.seq)
+    result, cause = _result(record, watch)
     text = clipped(f"{_described(request)}{by} {result}", 300)
     is_real_rollback = request.kind == Kind.ROLLBACK and not request.dry_run
     if is_real_rollback and outcome is not None and outcome.ok and outcome.detail:
         # The detail of a successful rollback warns of what a person still has to do.
         text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)
-    return Entry(at=record.started_at or record.prepared_at, text=text, ref=record.id, cause=cause)
+    failed_at = None if cause is None else (watch and watch.ended_at) or record.finished_at
+    return Entry(at=failed_at or record.started_at or record.prepared_at, text=text, ref=record.id, cause=cause)
 
 
-def _result(tx: Tx, record: OutboxRecord) -> tuple[str, Reason | None]:
+def _result(record: OutboxRecord, watch: DeployWatch | None) -> tuple[str, Reason | None]:
     """Return how an action has ended, as words that follow its name, and the cause if it has failed."""
     outcome = record.outcome
     if record.request.dry_run:
@@ -82,7 +84,6 @@ def _result(tx: Tx, record: OutboxRecord) -> tuple[str, Reason | None]:
         return f"did not start: {record.note}", None
     if not outcome.ok:
         return "failed", failure_report(record.rollout, outcome)
-    watch = tx.watches.of_action(record.seq)
     if watch is not None and watch.status is WatchStatus.FAILED:
         return "was done, then failed", watch.failure or untyped(watch.reason)
     return "was done", None

@@ -1,6 +1,6 @@
 """Read the records that the notifier decides on, and that its messages are made of."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from datetime import UTC, tzinfo
 from functools import cached_property
 from typing import NamedTuple
@@ -9,32 +9,28 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.state.application_reports import members_of
 from fleetwarden.controllers.state.names import incident_names, version_names
+from fleetwarden.controllers.state.outcomes import outcome_behind
 from fleetwarden.controllers.state.symptoms import open_alerts
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxRecord
-from fleetwarden.domain.failures import Failing, Note
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
-from fleetwarden.domain.identifiers import SECOND, Micros, parse_id
+from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
 from fleetwarden.domain.lifecycles import FaultState, Phase
-from fleetwarden.domain.messages.model import FailedRelease, IncidentFacts
+from fleetwarden.domain.messages.model import IncidentFacts
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.parser import Target
-from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.reconciliation.overrides import ForeignState
 from fleetwarden.domain.releases.history import FailureCause, History, Release
-from fleetwarden.domain.releases.names import Names, names_among, names_of, short
+from fleetwarden.domain.releases.names import Names, names_among, names_of
+from fleetwarden.domain.releases.outcome import ReleaseOutcome
 from fleetwarden.domain.releases.restoring import leaves_data
 from fleetwarden.domain.releases.risks import approval_obstacle
-from fleetwarden.domain.releases.versions import STILL_DECLARED_BY
-from fleetwarden.domain.rollouts.report import FILE_NOTES, warnings_of
 from fleetwarden.domain.updates.changes import Result, VersionChange, available_change, recent_deploys, version_change
 from fleetwarden.domain.updates.model import VERSION_LABEL, Update, with_known_images
 from fleetwarden.domain.watches.watch import DeployWatch
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Tx
-
-SERVICES_MAX = 10  # of an incident, whose releases are read
-LEAD: Micros = 60 * SECOND  # a release may fail this long before its incident opens
 
 
 class Surroundings(NamedTuple):
@@ -79,7 +75,7 @@ class StoredRecords:
         return bool(self._tx.incidents.covering([service]))
 
     def has_failed_release(self, incident: Incident) -> bool:
-        return self._failed_release(incident) is not None
+        return outcome_behind(self._tx, incident) is not None
 
     def action(self, seq: int) -> OutboxRecord:
         return self._tx.outbox.get(seq)
@@ -166,50 +162,26 @@ class StoredRecords:
         return IncidentFacts(
             incident=incident,
             faults={each.name: self.faults[each.name] for each in incident.services if each.name in self.faults},
-            not_serving=tuple(each.name for each in incident.services if self._is_in_doubt(each.name)),
-            failed=self._failed_release(incident),
+            not_serving=tuple(each.name for each in incident.services if self.is_in_doubt(each.name)),
+            failed=self._outcome_behind(incident),
             approval=approval,
         )
 
-    def _is_in_doubt(self, service: str) -> bool:
+    def is_in_doubt(self, service: str) -> bool:
         """Whether no observation shows that a declared service is up. A failed observation leaves none."""
         _, fault, seen = self.state_of(service)
         if seen is None or (fault is not None and fault.state is FaultState.UNOBSERVED):
             return self.service(service) is not None
+        if fault is None and any(each.quiet_until for each in seen.instances):  # stopped for a later copy
+            return False
         return seen.status is ServiceStatus.UNKNOWN or (seen.total > 0 and not seen.ready)
 
-    def _failed_release(self, incident: Incident) -> FailedRelease | None:
-        """Return the release behind an incident. Of several, prefer one that has failed by itself.
-
-        A release that has been undone does not explain an incident of which its service is not the root cause.
-        """
-        histories = self._tx.releases.these([each.name for each in incident.services[:SERVICES_MAX]])
-        candidates = [
-            (history, release)
-            for history in histories.values()
-            for release in history.releases
-            if release.failure is not None and not release.is_rollback
-            if release.runs or release.application or incident.subject == history.service
-            if incident.resolved_at is None or release.failure.at <= incident.resolved_at
-            if release.failure.at >= incident.opened_at - LEAD or (incident.release or 0) == release.action_seq
-        ]
-        if not candidates:
-            return None
-        history, release = min(candidates, key=lambda each: (each[1].halted, each[0].service != incident.subject))
-        names, current = self.names(history.service), history.current or release
-        first_run = min(each.number for each in history.releases if each.revision.matches(current.revision))
-        has_undone_it = current.is_rollback and current.number > release.number  # an earlier rollback undid another
-        return FailedRelease(
-            service=history.service,
-            release=release,
-            version=short(release.name, names) or "a release",
-            running=short(current.name, names) or "another revision",
-            runs_earlier=current.is_rollback or first_run < release.number,
-            notes=tuple(self._notes(history, release)),
-            running_has_failed=has_undone_it and current.failure is not None,
-            running_has_served=has_undone_it and current.ready_at is not None,
-            declared_by=self._declared_by(current),
-        )
+    def _outcome_behind(self, incident: Incident) -> ReleaseOutcome | None:
+        """Add what only an observation shows."""
+        outcome = outcome_behind(self._tx, incident)
+        if outcome is None or not self._goes_back_on_its_data(self._tx.releases.of(outcome.service), outcome.release):
+            return outcome
+        return replace(outcome, notes=(*outcome.notes, Note.DATA_STAYS.of()))
 
     def _goes_back_on_its_data(self, history: History, failed: Release) -> bool:
         """Whether an earlier revision runs, or is proposed, on data that no copy can take back."""
@@ -219,31 +191,3 @@ class StoredRecords:
         if failed.runs:
             return failed.phase is Phase.FAILED and failed.rollback is not None and not failed.rollback.refusal
         return not history.was_overtaken(failed)
-
-    def _declared_by(self, current: Release) -> str:
-        """Return the tool that still declares the revision which this release has rolled back, or ""."""
-        outcome = self.action(current.action_seq).outcome if current.is_rollback and current.action_seq else None
-        return "" if outcome is None else str(outcome.evidence.get(STILL_DECLARED_BY, ""))
-
-    def _notes(self, history: History, failed: Release) -> Iterator[Reason]:
-        """Yield what the rollouts of a failed release and of its rollback report, for its whole application."""
-        others = [name for name in members_of(self._tx, failed)[:SERVICES_MAX] if name != history.service]
-        for member in (history, *self._tx.releases.these(others).values()):
-            of_application = (each for each in member.releases if each.application == failed.application)
-            own = failed if member is history else next(of_application, None)
-            if own is None:
-                continue
-            rollbacks = [each for each in member.releases if each.number > own.number and each.is_rollback]
-            for release in (own, *rollbacks):
-                rollout = self._tx.outbox.get(release.action_seq).rollout if release.action_seq else None
-                for note in warnings_of(rollout):
-                    if release is not own or note.code not in FILE_NOTES:  # no file should name a failed version
-                        yield (
-                            note
-                            if member is history
-                            else Failing.CAUSE_ON_SERVICE.of(service=member.service, cause=note)
-                        )
-            if member is history and self._goes_back_on_its_data(history, failed):
-                yield Note.DATA_STAYS.of()
-            if own.snapshot and not own.snapshot_removed and member.was_overtaken(own):
-                yield Note.FIX_RUNS_ON_ITS_DATA.of(source=own.snapshot)

@@ -26,7 +26,7 @@ TOTAL_BYTES_MAX = 96 * 1024  # for all replicas; at most twice this as JSON
 INSTANCES_MAX = 32
 PATIENCE_S = 10.0  # for a read that a decision depends on
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
-_NEVER_KEPT = ("partly_masked", "unmasked", "since_restart")
+_NEVER_KEPT = ("partly_masked", "unmasked", "crash_lines")
 
 
 class CaptureCollector:
@@ -114,8 +114,8 @@ class CaptureCollector:
 
 
 def _until_crash(evidence: InstanceEvidence) -> InstanceEvidence:
-    """Drop the lines of the run that has followed a crash, if the tail reaches back to the crash."""
-    return replace(evidence, lines=evidence.lines[: -evidence.since_restart] or evidence.lines)
+    """Drop the lines of the run that has followed a crash, if the platform can tell them apart."""
+    return replace(evidence, lines=evidence.crash_lines or evidence.lines)
 
 
 def _masked(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> list[InstanceEvidence]:

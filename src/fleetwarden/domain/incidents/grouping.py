@@ -1,10 +1,12 @@
-"""Group faults by root cause. A fault never leaves its incident, so groups only grow or merge."""
+"""Group faults by root cause. Groups only grow or merge, except that a failed release leaves unrelated failures."""
 
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.model import Fault, Handler, Incident
+from fleetwarden.domain.incidents.model import Fault, Handler, Incident, IncidentKind
 from fleetwarden.domain.incidents.remedies import decision_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, group_scope
@@ -87,6 +89,7 @@ def grouped(
 
     `assigned` has the number of the incident that each service already belongs to.
     """
+    incidents = [_without_failed_release(incident, faults, assigned) for incident in incidents]
     sets, by_number = _Sets(), {incident.seq: incident for incident in incidents}
     for incident in incidents:
         sets.join(incident.seq, *(_storm(scope) for scope in incident.storms if scope in storms))
@@ -94,9 +97,42 @@ def grouped(
         sets.join(_storm(FLEET), *map(_storm, storms))
     for name, fault in faults.items():
         current_incident = by_number.get(assigned.get(name, 0))  # no incident has the number 0
+        if current_incident is not None and _has_left(fault, current_incident):
+            current_incident = None
         sets.join(name, *_links(fault, current_incident, faults, storms))
     _join_burst(sets, faults.values(), incidents, now)
     return _as_groups(sets, faults.values(), incidents, storms)
+
+
+def _without_failed_release(incident: Incident, faults: Mapping[str, Fault], assigned: Mapping[str, int]) -> Incident:
+    """Take one failed release out of an incident of unrelated failures, so that it gets an incident of its own.
+
+    Such an incident begins with a slow engine or a burst of failures, before any release has its verdict.
+    """
+    if not incident.is_mass_failure or incident.kind is IncidentKind.STORM:
+        return incident
+    own = [fault for name, fault in faults.items() if assigned.get(name) == incident.seq]
+    failed = next((fault for fault in own if fault.has_failed_release and not _is_related(fault, own)), None)
+    if failed is None or len(own) == 1:
+        return incident
+    services = tuple(each for each in incident.services if each.name != failed.service)
+    return replace(incident, services=services, affected=incident.affected - 1)
+
+
+def _is_related(fault: Fault, others: Sequence[Fault]) -> bool:
+    """Whether another of these faults is of the same application, or of a dependency or a dependant."""
+    return any(
+        each.service in fault.needs
+        or fault.service in each.needs
+        or (fault.application and each.application == fault.application)
+        for each in others
+        if each is not fault
+    )
+
+
+def _has_left(fault: Fault, incident: Incident) -> bool:
+    lists_all = len(incident.services) == incident.affected
+    return fault.has_failed_release and lists_all and all(each.name != fault.service for each in incident.services)
 
 
 def _as_groups(
@@ -140,7 +176,7 @@ def _links(
         yield fault.waits_for
     if fault.application:
         yield ("application", fault.application)
-    if fault.observer:
+    if fault.observer and not fault.has_failed_release:
         yield ("observer", fault.observer)
     covering_scopes = storms.keys() & {FLEET, group_scope(fault.group)}  # the open breakers that cover the service
     for scope in covering_scopes:
@@ -191,4 +227,4 @@ def _is_in_burst(fault: Fault, now: Micros) -> bool:
     """Whether a fault was found within the last minute, and no release of its own explains it."""
     # An overdue outage became a fault only some time after it began.
     found_at = fault.opens_at if fault.is_overdue else fault.since
-    return not fault.in_release and now - found_at < BURST
+    return not (fault.in_release or fault.has_failed_release) and now - found_at < BURST

@@ -93,6 +93,13 @@ def _with_root_cause(incident: Incident, group: Group) -> Incident:
     if group.storms or incident.kind is IncidentKind.STORM:
         storm = replace(incident, kind=IncidentKind.STORM)
         return replace(_with_cause_of_one(storm, group), subject="") if causes else storm
+    if all(fault.application and not fault.has_failed_release for fault in causes):  # they only follow another member
+        applications = {fault.application for fault in causes}
+        failed = [fault for fault in group.faults if fault.has_failed_release and fault.application in applications]
+        if failed and len(applications) == 1:
+            return _with_subject(incident, failed[0])
+        if incident.kind is IncidentKind.FAILED_RELEASE and incident.subject not in ("", *_names(group)):
+            return incident  # the failed member has recovered first, and stays on the record
     if incident.subject and all(incident.subject in fault.needs for fault in causes):
         return incident  # the root cause has recovered before its dependants, and stays on the record
     # A fault that is merely the last one left did not cause the others, unless it is the subject already.
@@ -103,6 +110,10 @@ def _with_root_cause(incident: Incident, group: Group) -> Incident:
     awaited = {fault.waits_for for fault in causes}
     subject = awaited.pop() if len(awaited) == 1 else ""
     return replace(_with_cause_of_one(incident, group), subject=subject, kind=_kind_of_several(incident, group))
+
+
+def _names(group: Group) -> list[str]:
+    return [fault.service for fault in group.faults]
 
 
 def _with_subject(incident: Incident, root: Fault) -> Incident:

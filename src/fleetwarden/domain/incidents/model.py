@@ -136,6 +136,7 @@ class Fault(Record):
     application: str = ""  # the id of the release, if that covers several services
     failed_version: str | None = None  # of the release that caused the fault; "" if that release has no version
     release: int | None = None  # the action that rolled that release out
+    halted: bool = False  # that release has not failed by itself, as when it only goes back with its application
     alert: str = ""  # the name of an alert that has not resolved since that release
     unrelated_until: Micros = 0  # a release that had failed by then did not cause the current failure
 
@@ -165,6 +166,11 @@ class Fault(Record):
     def is_overdue(self) -> bool:
         """Whether the service has had no ready replica for longer than its delay, so that a page is due now."""
         return self.reason is Reason.OVERDUE_OUTAGE
+
+    @property
+    def has_failed_release(self) -> bool:
+        """Whether a release of the service has failed by itself, and caused the fault."""
+        return self.failed_version is not None and not self.halted
 
     @property
     def in_release(self) -> bool:

@@ -330,7 +330,9 @@ def _with_release(fault: Fault, situation: Situation) -> Fault:
     if newly_blamed and has_output_of_other_version:
         fault = replace(fault, output=None)
     application = situation.application or release.application or fault.application
-    return replace(fault, failed_version=version, release=release.action_seq, application=application)
+    return replace(
+        fault, failed_version=version, release=release.action_seq, application=application, halted=release.halted
+    )
 
 
 def _is_over(fault: Fault, situation: Situation) -> bool:

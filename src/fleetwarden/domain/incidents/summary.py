@@ -65,6 +65,8 @@ def recovery_title(incident: Incident) -> str:
     names = listed([each.name for each in incident.services], incident.affected)
     if all(each.withdrawn for each in incident.services):
         return f"{names} were stopped or removed"
+    if incident.subject and incident.kind is IncidentKind.FAILED_RELEASE:
+        return f"{names} no longer fail, after a failed release of {incident.subject}"
     if incident.subject and incident.kind is not IncidentKind.STORM:
         others = sum(each.name != incident.subject for each in incident.services)
         dependants = f"{others} dependants" if others > 1 else "dependant"

@@ -11,9 +11,9 @@ from fleetwarden.domain.incidents.model import Fault, Incident
 from fleetwarden.domain.messages.agenda import ReportLine
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.parser import NotifyDocument
-from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import Release
+from fleetwarden.domain.releases.outcome import ReleaseOutcome
 from fleetwarden.domain.updates.changes import VersionChange
 from fleetwarden.domain.updates.model import Update
 from fleetwarden.domain.watches.watch import DeployWatch
@@ -81,27 +81,13 @@ class Message(Record):
     story: Story | None = None
 
 
-class FailedRelease(Record):
-    """A release behind an incident. `notes` are what its rollout and its rollback report, such as a restore."""
-
-    service: str
-    release: Release
-    version: str
-    running: str  # the version that runs now
-    runs_earlier: bool  # and that version is older than the failed one
-    notes: tuple[Reason, ...] = ()
-    running_has_failed: bool = False
-    running_has_served: bool = False  # after the rollback, so that a later outage is its own
-    declared_by: str = ""  # the tool that would apply the failed version again
-
-
 class IncidentFacts(Record):
     """An incident with the records behind it. `approval` is the one that its first step grants."""
 
     incident: Incident
     faults: Mapping[str, Fault] = {}
     not_serving: tuple[str, ...] = ()  # those of its services that are now down, or out of sight
-    failed: FailedRelease | None = None
+    failed: ReleaseOutcome | None = None
     approval: ActionApproval | None = None
 
 
@@ -130,6 +116,9 @@ class Records(Protocol):
 
     def is_covered(self, service: str) -> bool:
         """Whether an incident pages for the service."""
+
+    def is_in_doubt(self, service: str) -> bool:
+        """Whether no observation shows that a declared service is up."""
 
     def has_failed_release(self, incident: Incident) -> bool:
         """Whether a failed release is behind the incident."""

@@ -4,7 +4,7 @@ import msgspec
 from msgspec.structs import replace
 
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages import lines
@@ -18,6 +18,7 @@ from fleetwarden.domain.releases.versions import UNSAVED
 from fleetwarden.domain.updates.model import UpdateState
 
 AGENDA_BYTES_MAX = 200_000  # a larger agenda would not fit the store, so everything on it is told at once
+OBSERVATION_AWAITED: Micros = 300 * SECOND  # after an incident, before a message says that its end is in doubt
 STOPS_NAMED_MAX = 100
 STOPS_IN_TITLE = 5
 _ACTOR = "notifier"
@@ -77,6 +78,9 @@ def _outcome(draft: Draft, story: Waiting, is_overdue: bool) -> bool:
             draft.wait(Ending.OUTCOME, wider.subject, wider.seq)
         return True
     if incident.resolved_at is not None:
+        is_recent = draft.now - incident.resolved_at < OBSERVATION_AWAITED
+        if is_recent and any(draft.records.is_in_doubt(each.name) for each in incident.services):
+            return False  # the next observation will tell
         has_failed_release = draft.records.has_failed_release(incident)
         if has_failed_release:  # its rollback has helped, and no restart
             draft.agenda = draft.agenda.without(*_repairs(draft, incident))

@@ -19,7 +19,7 @@ LINES_READ, BYTES_READ = 100, 20_000  # of a program's output, for its excerpt
 FILE_NOTES = (Note.TAG_WRITTEN, Note.TAG_NOT_WRITTEN, Note.EDIT_FILE_AFTER_WATCH)  # how Compose files follow a release
 _ROUTINE = (Note.OLD_CONTAINER_KEPT, Note.OLD_CONTAINER_RESTORED, Note.OLD_REPLICAS_RUN)
 _OF_DATA = (Note.DATA_STAYS, Note.PLACES_STAY)
-_ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL)\b|^(error|fatal|panic):")
+_ERROR = re.compile(r"(Error|Exception)\b|\b(ERROR|FATAL|PANIC)\b|^(error|fatal|panic):")
 
 
 def excerpt(output: Sequence[str]) -> str:

@@ -79,6 +79,8 @@ def _of_request(topic: str, record: Item, page: str) -> Row:
     row = Row(formatting.title_of(record), badge, page, by, detail)
     if not formatting.is_manual(record):
         return row._replace(detail=detail or reason)
+    if topic == "approvals" and record["status"] == "rejected":  # the quote would read as that of the rejection
+        return row
     return row if reason == USUAL_REASON or reason.startswith("next step of INC-") else row._replace(quote=reason)
 
 

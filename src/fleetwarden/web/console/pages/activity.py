@@ -81,7 +81,7 @@ def record(visit: Visit) -> Values:
     item = plane.lists.show(caller, topic, record_id)
     visit.learn_names([item.get("target")])
     of_request = record_id if record_id.startswith(PREFIXES) else item.get("action_id") if topic == "watches" else None
-    values: Values = {"record": item, "story": None, "cards": [], "captured": None, "output": None}
+    values: Values = {"record": item, "story": None, "cards": [], "captured": None, "output": None, "incident": None}
     if not of_request:
         return values | {"row": records.row_of(topic, item), "details": [("Record", item)]}
     story = plane.stories.of(caller, of_request)
@@ -107,19 +107,22 @@ def _outputs(visit: Visit, story: Story) -> Values:
     if (action := story.action) is None or not (action["started_at"] and action["finished_at"]):
         return {}
     has_failed = action["state"] != "succeeded" or (story.watch is not None and story.watch["status"] != "success")
+    incident = _incident_of(visit, action) if action["kind"] == Kind.DEPLOY and has_failed else None
+    output = incident and incident["output"]
+    is_own = output and output["version"] in ("", action["params"].get("version", ""))
     return {
         "captured": visit.plane.lists.show(visit.caller, "executions", action["id"])["captured"],
-        "output": _output_after(visit, action) if action["kind"] == Kind.DEPLOY and has_failed else None,
+        "output": output if is_own else None,
+        "incident": incident,
     }
 
 
-def _output_after(visit: Visit, deploy: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """The last output of the version that a failed deploy started, from its incident."""
-    views, version = visit.plane.components.incidents.views, deploy["params"].get("version", "")
+def _incident_of(visit: Visit, deploy: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """The incident of a failed deploy, which has the outcome and the last output."""
+    views = visit.plane.components.incidents.views
     for each in views.page(visit.caller, Page(target=deploy["target"], limit=INCIDENTS_SEARCHED))["items"]:
         if (each["resolved_at"] or deploy["at"]) >= deploy["at"]:
             item = views.show(visit.caller, each["id"])
-            output, tried = item["output"], {entry["ref"] for entry in item["tried"]}
-            if output and deploy["id"] in tried and output["version"] in ("", version):
-                return {**output, "incident": item["id"]}
+            if any(entry["ref"] == deploy["id"] for entry in item["tried"]):
+                return item
     return None

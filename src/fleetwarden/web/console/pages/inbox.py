@@ -8,6 +8,7 @@ from fastapi import Response
 
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.labels import outcome_facts
 from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.web.console import cards, formatting, progress
 from fleetwarden.web.console.frame import attachment
@@ -80,13 +81,15 @@ def incident(visit: Visit) -> Values:
             item = views.show(visit.caller, item["merged_into"])
     steps = Steps(visit, item).cards()
     visit.learn_names(each["name"] for each in item["services"])
-    risk = dict(steps[0].facts).get("Risk") if steps else None
+    shown = dict(steps[0].facts) if steps else {}
+    repeats_step = "Kept" in shown or ("Risk" in shown and shown["Risk"] in item["progress"])
     is_taken = item["next_steps"] and not steps
     awaits_vote = any(step["action"] == "approve" for step in item["next_steps"][:1])
     repeats_title = item["title"].endswith(", " + item["impact"].removeprefix(f"{item['service']}: "))
     facts = {
-        "Now": item["state"] == "open" and not (risk and risk in item["progress"]) and item["progress"],
+        "Now": item["state"] == "open" and not repeats_step and item["progress"],
         "Cause": item["cause"],
+        **outcome_facts(item),
         "Blocked by": not (is_taken or awaits_vote) and item["blocked_by"],
     }
     return {
@@ -94,6 +97,7 @@ def incident(visit: Visit) -> Values:
         "is_merged": asked is not item,
         "impact": "" if repeats_title else item["impact"],
         "steps": steps,
+        "later_writes": outcome["later_writes"] if (outcome := item.get("outcome")) else {},
         "facts": [(term, text) for term, text in facts.items() if text],
     }
 

@@ -21,6 +21,7 @@ from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import Badge, Button, Card, preview_button
 from fleetwarden.web.console.steps import rollout_button
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.outcomes import who_did_what
 
 Item = Mapping[str, Any]
 SHOWN = 20  # of each list, until the person asks for more
@@ -195,7 +196,11 @@ def _past(visit: Visit, members: Sequence[FleetRelease]) -> Past:
     elif release.result is Result.UPDATED and release.is_rollback:
         badge = Badge("quiet", "Rolled back", "undo-2")
     name, others = _name_of(visit, [each.service for each in members])
-    detail = " · ".join(filter(None, [release.by and f"by {release.by}", others, release.problem.partition("; ")[0]]))
+    if release.result is Result.UPDATED:  # the label names what that person did
+        people = release.people.deployed_by and f"by {release.people.deployed_by}"
+    else:
+        people = who_did_what(release.people)
+    detail = " · ".join(filter(None, [people, others, release.problem.partition("; ")[0]]))
     page = f"/records/{release.record}" if release.record else f"/services/{release.service}"
     return Past(name, release.change.text, badge, detail, page)
 

@@ -1,7 +1,9 @@
 """Capture the state and last log lines of replicas before an action."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
 from functools import partial
+from itertools import pairwise
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -14,11 +16,14 @@ from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD, Container, environment_of
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of, read_services
+from fleetwarden.adapters.substrates.log_streams import timed_lines
 from fleetwarden.domain.fleet import InstanceStatus
-from fleetwarden.domain.identifiers import SECOND, Micros
+from fleetwarden.domain.identifiers import SECOND, Micros, instant
 from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
 from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
+
+NEXT_RUN_LINES_MAX = 2000  # a crash is found behind so many lines of the next run
 
 
 class _Tail(NamedTuple):
@@ -82,9 +87,9 @@ class Capture:
         for replica in self._endpoint.replicas_of(spec, observed=self._only is not None):
             if self._only is None or replica.name in self._only:
                 evidence = container_source(self._endpoint, replica).replica
-                since_restart = self._since_restart(replica.container)  # first, so that no line of the crash counts
+                crash = _Tail() if self._only is None else self._until_crash(replica.container)
                 tail = self._log(replica.container, self._start_of_evidence(replica.container))
-                yield replace(evidence, since_restart=since_restart, **tail._asdict())
+                yield replace(evidence, crash_lines=crash.lines, **tail._asdict())
 
     def _start_of_evidence(self, container: Container) -> Micros:
         """Return from when a named replica's log counts. Earlier runs count only if the engine has restarted it."""
@@ -92,20 +97,22 @@ class Capture:
             return 0
         return to_wall(container.started_at) - SECOND  # the engine notes the start after the first output
 
-    def _since_restart(self, container: Container) -> int:
-        """Count the lines that a named replica has written since the engine restarted it after a crash."""
-        if self._only is None or not container.restart_count or container.state != "running":
-            return 0
-        query = {
-            "stdout": 1,
-            "stderr": 1,
-            "tail": self._lines_max,
-            "since": f"{to_wall(container.started_at) / SECOND:.6f}",
-        }
+    def _until_crash(self, container: Container) -> _Tail:
+        """Return the last lines of the run that has crashed, if the engine has started another since."""
+        if not container.restart_count or container.state != "running":
+            return _Tail()
+        query = {"stdout": 1, "stderr": 1, "timestamps": 1, "tail": self._lines_max + NEXT_RUN_LINES_MAX}
         try:
-            return len(unframe(self._endpoint.engine.read(f"/containers/{container.id}/logs", **query)).splitlines())
+            found = timed_lines([unframe(self._endpoint.engine.read(f"/containers/{container.id}/logs", **query))])
         except EngineError:  # some logging drivers cannot be read
-            return 0
+            return _Tail()
+        timed = [
+            (instant(datetime.fromisoformat(at)), line) for at, line in zip(found.times, found.lines, strict=True) if at
+        ]
+        crashed_at = _end_of_run([at for at, _ in timed], to_wall(container.finished_at), to_wall(container.started_at))
+        output = "\n".join(line for at, line in timed if at <= crashed_at).encode()
+        variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
+        return self._redacted(output, variables, container.env, WITHHELD)
 
     def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
         for source in task_sources(self._endpoint, spec):
@@ -114,8 +121,9 @@ class Capture:
                 yield replace(source.replica, **tail._asdict())
 
     def tail(self, container: Container) -> _Tail:
-        """The container's last lines, fit to be stored and sent."""
-        tail = self._log(container)
+        """The container's last lines, or those before its last crash, fit to be stored and sent."""
+        crash = self._until_crash(container)
+        tail = crash if crash.lines else self._log(container)
         return _Tail(harmless_words(tail.lines, (container.name, container.version)), tail.cut)
 
     def _log(self, container: Container, since: Micros = 0) -> _Tail:
@@ -152,3 +160,13 @@ class Capture:
         kept, cut = redacted_tail(lines, known or env, self._lines_max, self._bytes_max)
         tail = _Tail(kept, truncated or cut, unmasked=unmasked_tail(lines, len(kept)))
         return tail._replace(lines=(instead,), partly_masked=kept) if known is None else tail
+
+
+def _end_of_run(written: Sequence[Micros], exited_at: Micros, started_at: Micros) -> Micros:
+    """Return the time up to which the output is of the run that has exited.
+
+    The engine may log a run's last lines after its exit, and notes the next start after that run's first lines. So the
+    runs are told apart by the longest silence between those two times.
+    """
+    moments = sorted([exited_at, *(at for at in written if exited_at < at < started_at), started_at])
+    return max(pairwise(moments), key=lambda pair: pair[1] - pair[0])[0]

@@ -1,0 +1,35 @@
+"""A failed release has one story: which member failed and why, what runs now, who did what, and where the data is."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.histories.guarantees.story import Event
+from tests.histories.guarantees.test_effects import SHARED, WEB, pending
+from tests.histories.guarantees.test_presentation import released, until
+
+pytestmark = pytest.mark.slow
+WITH_DEPENDANT = replace(SHARED, shapes=(WEB, replace(SHARED.shape("queue"), needs="web")))
+
+
+@pytest.mark.parametrize("story", [SHARED, WITH_DEPENDANT], ids=["equals", "a dependant"])
+def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story):
+    with released(story, "good") as (world, user):
+        until(world, lambda: len(world.get("/watches?state=running")["items"]) == 2)
+        for _ in range(2):
+            world.wait(25)
+            world.begin(Event(0, "crash_all", "queue", 0, 1))
+        world.command("approvals", "grant", pending(world)[0]["id"], "--reason", "a test")
+        until(world, lambda: world.get("/incidents?state=resolved")["items"])
+        [incident] = [world.get(f"/incidents/{each['id']}") for each in world.get("/incidents")["items"]]
+        outcome = incident["outcome"]
+        assert (incident["service"], incident["output"]["service"], outcome["service"]) == ("queue",) * 3
+        assert incident["title"].startswith("queue 2.0 failed and 1.0 runs again")
+        assert (outcome["runs"], outcome["approved_by"]) == ({"queue": "1.0", "web": "1.0"}, ["a"])
+        [failure] = [each for each in incident["tried"] if "then failed" in each["text"] and "queue:" in each["text"]]
+        assert failure["at"][:18] >= incident["opened_at"][:18]
+        for shown in (user.open("/incidents/INC-1/markdown"), user.open("/updates"), user.open("/incidents/INC-1")):
+            assert ("shop-queue-1 crashed" in shown, "rollback approved by a" in shown) == (True, True), shown
+        assert (bool(user.follow("Open the copy with the later writes of web")), user.status) == (True, 200)
+        user.open(f"/records/{failure['ref']}")
+        assert "queue 2.0 failed" in user.follow("See the incident")
