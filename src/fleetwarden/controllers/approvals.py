@@ -160,7 +160,7 @@ class ApprovalService:
         approval = self._answerable(tx, seq, vote.by)
         if approval.request.requested_by == vote.by and not self_approval:
             raise Refused(
-                f"{vote.by} requested {approval.id} and cannot approve it",
+                "nobody may approve their own request",
                 code="self_approval",
                 hint="ask another approver, or set options.allow_self_approval in the policy",
             )

@@ -120,6 +120,9 @@ class Decisions(Protocol):
     def denials_of(self, account: str, since: Micros, *, limit: int) -> Sequence[ActionDecision]:
         """The denials of a caller with its own budgets after `since` (exclusive), newest first."""
 
+    def most_used(self, kind: str, since: Micros, *, limit: int) -> Sequence[str]:
+        """The targets with the most real uses of the shared budgets, the newest first among equals."""
+
     def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
         """Return a cheap upper bound on the length of `targets`."""
 

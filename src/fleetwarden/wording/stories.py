@@ -4,7 +4,7 @@ A title stands alone on a lock screen: it has the name, whether the service serv
 act. The body does not repeat the title. It has the cause, the state of the data, and one next step.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from datetime import tzinfo
 
@@ -16,6 +16,7 @@ from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Inciden
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.agenda import ReportLine, Topic, local_time
+from fleetwarden.domain.messages.lines import Line
 from fleetwarden.domain.messages.model import IncidentFacts
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.grouping import CRITICAL
@@ -32,6 +33,7 @@ ACT = "Action needed"
 TITLE_MAX = 160
 LINE_MAX = 400
 REPORT_LINES_MAX = 100
+ALIKE_MAX = 5  # more held updates with one reason share a line
 
 
 class Text(Record):
@@ -341,11 +343,23 @@ def report(lines: Sequence[ReportLine], speaker: Speaker) -> Text:
     title = ", ".join(f"{count} {words.get(topic, topic)}" for topic, count in counts.items())
     # A target cuts a long report at its end, so the lines that wait for a person go first.
     ordered.sort(key=lambda line: line.topic not in (Topic.AVAILABLE, Topic.HELD))
+    details, ordered = _held_alike(ordered)
     shown = ordered[:REPORT_LINES_MAX]
-    details = [f"{clipped(speaker.more(line.reason), LINE_MAX)} {line.link}".rstrip() for line in shown]
+    details += [f"{clipped(speaker.more(line.reason), LINE_MAX)} {line.link}".rstrip() for line in shown]
     if len(ordered) > REPORT_LINES_MAX:
         details.append(f"and {len(ordered) - REPORT_LINES_MAX} more")
     return Text(title=speaker.text(news[0].reason) if len(news) == 1 else title, details=tuple(details))
+
+
+def _held_alike(lines: Sequence[ReportLine]) -> tuple[list[str], list[ReportLine]]:
+    """Return one text for each reason that holds many updates, such as a freeze, and the other lines."""
+    by_reason = defaultdict[object, list[ReportLine]](list)
+    for line in lines:
+        if line.reason.code == Line.LINE_HELD:
+            by_reason[line.reason.args["why"]].append(line)
+    common = {why: alike for why, alike in by_reason.items() if len(alike) > ALIKE_MAX}
+    texts = [f"{listed([line.service for line in alike])} are held: {why}" for why, alike in common.items()]
+    return texts, [line for line in lines if not any(line in alike for alike in common.values())]
 
 
 def _unless_in(cause: str, notes: Sequence[str]) -> list[str]:

@@ -4,6 +4,7 @@ import pytest
 
 from fleetwarden.controllers.notifications.records import StoredRecords, Surroundings
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, ServiceStatus
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.wording.stories import condition
 from tests.app.test_resolved_notices import alerts
@@ -82,3 +83,15 @@ def test_an_all_clear_claims_no_state_for_a_service_that_is_gone(bench):
         assert (
             bench.store.read(lambda tx, around=around: condition(*StoredRecords(tx, around).state_of("web"))) == state
         )
+
+
+def test_the_warning_about_an_override_has_its_step_and_ends_with_that_override(bench):
+    world = Scaling(bench, scaled(max=9))
+    draft = OverrideDraft(service="web", replicas=2, state=None, reason="for a few minutes", by="ada")
+    override = bench.store.transact("override", lambda tx: tx.service_overrides.put(draft))
+    after(world, 7, 80)
+    assert [each.verb for each in bench.store.read(lambda tx: tx.concerns.open())] == [Verb.CLEAR_OVERRIDE]
+    bench.store.transact("clear", lambda tx: tx.service_overrides.end(override.seq, how="cleared", by="ada"))
+    world.restart()
+    after(world, 1, 800)  # the load is still too high, but for another cause
+    assert alerts(bench.store, "shortfall") == [("shortfall:web", False), ("shortfall:web", True)]

@@ -16,3 +16,16 @@ def test_an_error_is_quoted_in_place_of_the_link_below_it(last, quoted):
     output = Output(service="search", replica="1", ended="exited with code 1", lines=(ERROR, last))
     incident = Incident(opened_at=1, kind=next(iter(IncidentKind)), title="search is down", output=output)
     assert cause_and_output(incident)[1] == quoted
+
+
+def test_a_panic_is_quoted_in_place_of_the_shutdown_that_follows_it():
+    panic = "PANIC:  could not locate a valid checkpoint record"
+    lines = (
+        panic,
+        "LOG:  startup process was terminated",
+        "LOG:  aborting startup",
+        "LOG:  database system is shut down",
+    )
+    output = Output(service="db", replica="1", ended="exited with code 1", lines=lines)
+    incident = Incident(opened_at=1, kind=IncidentKind.DOWN, title="db is down", output=output)
+    assert cause_and_output(incident)[1] == panic

@@ -253,3 +253,27 @@ def test_a_resolve_does_not_call_a_service_up_that_has_gone_out_of_sight(keeps_o
             monkeypatch.setattr(StoredRecords, "faults", {})
         with during(world, "engine_outage"):
             assert heard(world, 50)[-1] == ("normal", "web had recovered, but is not seen to serve now")
+
+
+def test_the_outcome_of_a_failed_update_waits_for_an_observation(monkeypatch):
+    with running(WEB) as world:
+        release(world, "crash")
+        while not world.get("/incidents")["items"]:
+            world.wait(1)
+        router = world.plane.components.notifications.router
+        with monkeypatch.context() as patch:  # as when each observation takes too long
+            patch.setattr(router, "_surroundings", router._surroundings._replace(seen=lambda _: None))
+            while not world.get("/incidents?state=resolved")["items"]:
+                world.wait(5)
+            assert heard(world, 30) == []
+        assert heard(world, 60) == [("normal", "web is back up on 1.0, after 2.0 failed")]
+
+
+def test_many_updates_with_one_reason_share_a_line():
+    names = [f"s{number}" for number in range(7)]
+    with running(*(replace(WEB, name=name) for name in names)) as world:
+        world.command("freeze", "on", "--reason", "an audit")
+        release(world, "good", *names)
+        heard(world, 400)
+        for shown in (body(world), world.command("updates")[1]):
+            assert (shown.count("an audit"), "s0, s1, s2 and 4 more" in shown) == (1, True), shown

@@ -13,7 +13,7 @@ from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
 
-TARGETS_MAX = 10  # for each kind, the most recent
+TARGETS_MAX = 13  # for each kind, those with the most uses
 
 
 class Budget(NamedTuple):
@@ -51,13 +51,17 @@ def _of_kind(tx: Tx, policy: Policy, overrides: Sequence[Rule], kind: str, servi
     rules = [rule for rule in (*overrides, *policy.rules) if rule.kind_glob.matches(kind)]
     limits = [limit for rule in rules for limit in (rule.rate_limit, rule.blast_radius) if limit]
     limits += [defaults.rate_limit, defaults.blast_radius]
-    uses = tx.decisions.targets(kind, now - max(each.window_s for each in limits) * SECOND, dry_run=False)
-    for use in [each for each in uses if service in ("", each.target)][:TARGETS_MAX]:
+    since = now - max(each.window_s for each in limits) * SECOND
+    targets = [service] if service else tx.decisions.most_used(kind, since, limit=TARGETS_MAX)
+    reached: dict[budgets.BlastRadius, int] = {}
+    for use in (each for name in targets for each in tx.decisions.uses(kind, name, since, dry_run=False, limit=1)):
         rule = general_rule(policy, overrides, tx.decisions.get(use.decision_seq).request)
         limit = (rule and rule.rate_limit) or defaults.rate_limit
         rate = budgets.rate(limit, tx.decisions, now, kind=kind, target=use.target, dry_run=False)
         if rate.used:
             yield Budget(kind, use.target, limit.max - rate.used, limit.max, limit.window_s, rfc3339(rate.next_slot_at))
         blast = (rule and rule.blast_radius) or defaults.blast_radius
-        if reached := sum(each.at > now - blast.window_s * SECOND for each in uses):
-            yield Budget(kind, "", max(0, blast.max_targets - reached), blast.max_targets, blast.window_s, None)
+        if blast not in reached:
+            reached[blast] = budgets.blast(blast, tx.decisions, now, kind=kind, target=use.target, dry_run=False).used
+        if reached[blast]:
+            yield Budget(kind, "", max(0, blast.max_targets - reached[blast]), blast.max_targets, blast.window_s, None)

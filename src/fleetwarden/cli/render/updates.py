@@ -1,5 +1,6 @@
 """Updates in the terminal."""
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -7,11 +8,13 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.releases.names import short
+from fleetwarden.domain.sentences import listed
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
 from fleetwarden.presentation.times import localised, shown, since
 
 Item = Mapping[str, Any]
+ALIKE_MAX = 5  # more services with one reason share a line
 
 
 def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callable[[object], str]) -> None:
@@ -25,7 +28,17 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
         for each in items
     ]
     screen.table(("SERVICE", "STATE", "TRACK", "CHECKED", "RUNNING"), rows, tones=UPDATE_TONES)
-    for each in (each for each in items if each["reason"]):
+    alike = defaultdict[str, list[Item]](list)
+    for each in items:
+        alike[each["reason"]].append(each)
+    common = {reason: same for reason, same in alike.items() if reason and len(same) > ALIKE_MAX}
+    for reason, same in common.items():
+        screen.line()
+        names = listed([each["service"] for each in same])
+        screen.line(f"{len(same)} services ({names}): {words(localised(reason, now))}", indent=2)
+        if commands := help_commands(reason):
+            screen.line(f"  {'Help':<9}{words(commands)}", indent=11)
+    for each in (each for each in items if each["reason"] and each["reason"] not in common):
         until = f"; {'next try' if each['state'] == 'error' else 'until'} {shown(each['until'], now)}"
         screen.line()
         reason = localised(each["reason"], now) + (until if each["until"] else "")

@@ -39,6 +39,7 @@ class LastingCondition:
         self._no_evidence = no_evidence
         self._since: dict[str, Micros] = {}
         self._notified: dict[str, Micros] | None = None  # when each last had the condition; None until loaded
+        self._concerns: dict[str, Concern] = {}  # of the notified
 
     def forget(self) -> None:
         """Drop cached state, after another plane has run a tick."""
@@ -66,12 +67,15 @@ class LastingCondition:
         cause. `describe` receives the services of one notification, and the minutes that their condition has lasted.
         """
         if self._notified is None:
-            self._notified = dict.fromkeys(filter(covered_by(fence), self._store.read(self._stored)), tick.at)
+            self._concerns = self._store.read(self._stored)
+            self._notified = dict.fromkeys(filter(covered_by(fence), self._concerns), tick.at)
         active = self._track(tick, rows, services)
         subjects = self._by_subject({name: cause_of(row) for name, row in active.items()}, self._notified)
         notified = self._notified
         notified |= dict.fromkeys((self._since.keys() | subjects.keys()) & notified.keys(), tick.at)
-        over = [subject for subject, last in notified.items() if tick.at - last >= self._absent]
+        without_cause = {name for name in notified if self._has_lost_cause(self._concerns[name], services)}
+        self._since = {name: tick.at if name in without_cause else since for name, since in self._since.items()}
+        over = [name for name, last in notified.items() if name in without_cause or tick.at - last >= self._absent]
         due: list[Concern] = []
         for subject, names in subjects.items():
             since = min(self._since[name] for name in names)
@@ -85,6 +89,12 @@ class LastingCondition:
             self._store.transact(self._topic, partial(self._write, fence, over, due))
             self._notified = {name: last for name, last in notified.items() if name not in over}
             self._notified |= {each.name: tick.at for each in due}
+            known = self._concerns | {each.name: each for each in due}
+            self._concerns = {name: known[name] for name in self._notified}
+
+    def _has_lost_cause(self, _concern: Concern, _services: Mapping[str, Service], /) -> bool:
+        """Whether the cause that a concern names has ended. The concern then ends at once, and its timer restarts."""
+        return False
 
     @staticmethod
     def _by_subject(causes: Mapping[str, str], notified: Collection[str]) -> dict[str, list[str]]:
@@ -112,8 +122,8 @@ class LastingCondition:
         }
         return active
 
-    def _stored(self, tx: Tx) -> list[str]:
-        return [each.name for each in tx.concerns.open(self._topic)]
+    def _stored(self, tx: Tx) -> dict[str, Concern]:
+        return {each.name: each for each in tx.concerns.open(self._topic)}
 
     def _write(self, fence: LeaseFence, over: Sequence[str], due: Sequence[Concern], tx: Tx) -> None:
         tx.lock_admission(exclusive=True)  # the planes of several shards may share a cause

@@ -14,14 +14,16 @@ from fleetwarden.domain.autoscaling.tracking.reasons import Reason
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.ports.stores import Store
 
+_OVERRIDDEN: Final = "skip_override"
 _CAUSES: Final = {  # by the code of an evaluation
     "at_max": Found.LIMIT_MAX,
     "skip_cost": Found.LIMIT_COST,
     "skip_cooldown": Found.LIMIT_COOLDOWN,
     "rate_limit": Found.LIMIT_BEHAVIOR,
-    "skip_override": Found.LIMIT_OVERRIDE,
+    _OVERRIDDEN: Found.LIMIT_OVERRIDE,
     "intent_accepted": Found.LIMIT_STEP,
 }
 RECOVERED: Final = 75 * SECOND  # a dip of one tick at the default interval does not end a shortfall
@@ -48,6 +50,10 @@ class ShortfallNotifier(LastingCondition):
         rows = np.flatnonzero(short | silent).tolist()
         self.update(tick, rows, services, fence, _describe, lambda row: tick.code(row) in (*_CAUSES, _SILENT_REPLICAS))
 
+    def _has_lost_cause(self, concern: Concern, services: Mapping[str, Service], /) -> bool:
+        service = services.get(concern.subject)
+        return concern.facts.get("cause") == _OVERRIDDEN and service is not None and service.count_wish is None
+
 
 def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:
     [evaluation] = evaluations
@@ -57,4 +63,5 @@ def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern
         limit = _CAUSES[evaluation.code].of(service=name, count=evaluation.desired)
         reason = Found.TOO_FEW_REPLICAS.of(service=name, minutes=minutes, needed=evaluation.raw, limit=limit)
     facts = {"cause": evaluation.code, "needed": evaluation.raw, "replicas": evaluation.current}
-    return Concern(topic=Topic.SHORTFALL, name=name, subject=name, reason=reason, facts=facts)
+    verb = Verb.CLEAR_OVERRIDE if evaluation.code == _OVERRIDDEN else None
+    return Concern(topic=Topic.SHORTFALL, name=name, subject=name, reason=reason, verb=verb, facts=facts)

@@ -9,7 +9,8 @@ from fleetwarden.domain.reasons import Reason, sentences
 SHUTDOWN_LINES = 6  # after its fatal error, a program may still report how it shuts down
 _EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out of memory|too many open files")
 _LINK = re.compile(r"https?://")
-_FATAL = re.compile(r"\b(FATAL|PANIC)\b|^panic:|^[\w.]*(Error|Exception): ")
+_ENDS_PROGRAM = re.compile(r"\b(FATAL|PANIC)\b|^panic:")
+_FATAL = re.compile(rf"{_ENDS_PROGRAM.pattern}|^[\w.]*(Error|Exception): ")
 
 
 def cause_and_output(incident: Incident) -> tuple[Reason | None, str]:
@@ -40,9 +41,9 @@ def _telling_line(incident: Incident) -> str:
     has_started_again = output.restarted or (incident.release is not None and not output.ended)
     # A last line with a link often only points to a guide, below the error itself.
     ends_with_link = bool(newest_first) and _LINK.search(newest_first[0]) is not None
-    searched = newest_first if has_started_again or ends_with_link else newest_first[:SHUTDOWN_LINES]
-    fatal = [line for line in searched if _FATAL.search(line)]
-    candidates = [*fatal, *newest_first]
+    fatal = [line for line in newest_first if (has_started_again or ends_with_link) and _FATAL.search(line)]
+    before_shutdown = [line for line in newest_first[:SHUTDOWN_LINES] if _ENDS_PROGRAM.search(line)]
+    candidates = [*fatal, *before_shutdown, *newest_first]
     for line in candidates:
         if _EXHAUSTED.search(line):
             return line

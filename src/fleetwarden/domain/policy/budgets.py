@@ -67,6 +67,10 @@ class Wave:
         """The newest targets, one more than are listed, newest first."""
         return deque(islice(reversed(self._uses), LISTED + 1), maxlen=LISTED + 1)
 
+    @property
+    def size(self) -> int:
+        return len(self._uses)
+
     def others(self, target: str) -> int:
         """Count the other targets."""
         return len(self._uses) - (target in self._uses)
@@ -134,10 +138,14 @@ class RateUse(Record, gc=False):
 
 
 class BlastUse(Record, gc=False):
-    """Usage of a blast radius limit. `targets` counts distinct targets, including the requested one."""
+    """Usage of a blast radius limit. `targets` counts distinct targets, including the requested one.
+
+    `used` counts the requested target only if it has a use already.
+    """
 
     limit: BlastRadius
     targets: int
+    used: int
     others: tuple[str, ...]  # newest first, 32 at most
     next_slot_at: Micros | None
 
@@ -156,6 +164,7 @@ class BlastUse(Record, gc=False):
         """JSON-ready, with the limit's `source`; `other_targets` lists 32, `other_targets_omitted` counts the rest."""
         figures: dict[str, JsonValue] = {
             "targets": self.targets,
+            "used": self.used,
             "max": self.limit.max_targets,
             "window_s": self.limit.window_s,
             "other_targets": list(self.others),
@@ -210,4 +219,4 @@ def blast(
     opens = None
     if count > limit.max_targets > 0:
         opens = wave.newest(target, limit.max_targets)[-1].at + window  # once this one leaves, max - 1 others remain
-    return BlastUse(limit=limit, targets=count, others=wave.listed(target), next_slot_at=opens)
+    return BlastUse(limit=limit, targets=count, used=wave.size, others=wave.listed(target), next_slot_at=opens)

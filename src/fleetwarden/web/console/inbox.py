@@ -15,6 +15,16 @@ from fleetwarden.web.console.visit import Visit
 
 Item = Mapping[str, Any]
 INCIDENTS_MAX = 200
+_TITLES: Mapping[str, str] = {  # of the concerns whose topic is our own term
+    Topic.SHORTFALL: "too few replicas for its load",
+    Topic.NO_SIGNAL: "its load cannot be measured",
+    Topic.NOT_PLACED: "replicas are missing",
+    Topic.PRESUMED_JOB: "taken for a job that has finished",
+    Topic.DRIFT: "changed outside fleetwarden",
+    Topic.UNPROTECTED: "data without a copy",
+    Topic.UPDATE_PASSED_OVER: "a version that it will not take",
+    Topic.REPOSITORY_FAILS: "a registry cannot be checked",
+}
 
 
 class _Entry(NamedTuple):
@@ -86,7 +96,7 @@ class Inbox:
         name, step = concern["service"] or "", concern["step"]
         is_declared = self._visit.plane.fleet.declares(name)
         buttons = [] if step is None else buttons_of(self._visit, Verb(step["verb"]), name)
-        topic = concern["topic"].replace("_", " ")
+        topic = _TITLES.get(concern["topic"]) or concern["topic"].replace("_", " ")
         return Card(
             id=f"concern-{concern['key']}",
             tone="warn" if concern["severity"] == "warning" else "bad",

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.releases.history import EXTERNAL
 from fleetwarden.presentation.labels import act
 from fleetwarden.web.console import formatting
@@ -78,7 +79,8 @@ def _of_request(topic: str, record: Item, page: str) -> Row:
         badge, detail = badge_of(record["verdict"]), record["reason"].removeprefix("denied, ")
     row = Row(formatting.title_of(record), badge, page, by, detail)
     if not formatting.is_manual(record):
-        return row._replace(detail=detail or reason)
+        is_obvious = record["kind"] == Kind.START  # "never started" would read as the action's result
+        return row._replace(detail=detail or ("" if is_obvious else reason))
     if topic == "approvals" and record["status"] == "rejected":  # the quote would read as that of the rejection
         return row
     return row if reason == USUAL_REASON or reason.startswith("next step of INC-") else row._replace(quote=reason)

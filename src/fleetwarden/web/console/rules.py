@@ -101,6 +101,9 @@ def budgets_left(numbers: Item) -> str:
             f"{rate['max'] - rate['used']} of {rate['max']} left for this service in {spelled(rate['window_s'])}"
         )
     if blast := numbers.get("blast"):
-        others, window = blast["targets"] - 1, spelled(blast["window_s"])
-        parts.append(f"{max(0, blast['max'] - others)} of {counted(blast['max'], 'service')} left in {window}")
+        used, window = (
+            blast.get("used", blast["targets"] - 1),
+            spelled(blast["window_s"]),
+        )  # earlier releases stored none
+        parts.append(f"{max(0, blast['max'] - used)} of {counted(blast['max'], 'service')} left in {window}")
     return "; ".join(parts)

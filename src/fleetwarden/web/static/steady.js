@@ -3,7 +3,7 @@
 // - A [data-steady] element never shrinks, and a [data-keep] one never changes.
 // - If a new or changed button that acts lands where another control was, its first press only says so.
 // - So does a press just after an unchanged button has moved there, or after the person's own action has put one there.
-// - After a while without input, the items that have ended go, and the others take their own heights again.
+// - The items that have ended go after a while. After a while without input, the others take their own heights again.
 const steadyPage = (() => {
   const SECOND_PRESS_MS = 700; // a double tap is one press
   const AIM_MS = 1200; // a press this soon after a move was aimed at what was there before
@@ -13,6 +13,7 @@ const steadyPage = (() => {
   const KEPT_ATTRIBUTES = ["open", "style", "data-changed", "aria-busy"];
   const places = new Map(); // where each button that acts has been, and what it did
   const warnedAt = new WeakMap();
+  const goneAt = new WeakMap();
   const movedAt = new WeakMap();
   let pressed; // the place of the button that has acted last
   let touchedAt = Date.now();
@@ -42,8 +43,9 @@ const steadyPage = (() => {
     for (const list of document.querySelectorAll("[data-list]")) {
       const freshList = fresh.querySelector(`#${CSS.escape(list.id)}`);
       const items = new Map([...(freshList?.children ?? [])].map((item) => [item.id, item]));
-      const known = [...list.children].map((item) => {
+      const known = [...list.children].flatMap((item) => {
         if (items.has(item.id)) return items.get(item.id);
+        if (Date.now() - goneAt.get(item) > IDLE_MS) return [];
         const ended = fresh.ownerDocument.createElement(item.tagName);
         ended.id = item.id;
         ended.dataset.gone = "";
@@ -61,6 +63,7 @@ const steadyPage = (() => {
         old.inert = false;
         return !old.matches(IN_USE);
       }
+      if (!("gone" in old.dataset)) goneAt.set(old, Date.now());
       old.dataset.gone = "";
       old.inert = true;
       for (const control of old.querySelectorAll("button, input"))

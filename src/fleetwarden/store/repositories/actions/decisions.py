@@ -4,6 +4,7 @@ A row is written once and never changed, but for the links to the approval and t
 queries over these rows and the outbox and nothing else, so they hold across processes and restarts.
 """
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -332,6 +333,10 @@ class StoredDecisions:
             if of not in newest:
                 newest[of] = Use(decision_seq=seq, target=of, at=at)
         return [*newest.values()]
+
+    def most_used(self, kind: str, since: Micros, *, limit: int) -> Sequence[str]:
+        rows = self._session.rows(_USES_OF_KIND, kind=kind, since=since, dry_run=0, **_accounts(SHARED))
+        return [target for target, _ in Counter(target for _, target, _ in rows).most_common(limit)]
 
     def results(self, after: int, upto: int, *, limit: int) -> Sequence[DecisionResult]:
         return [

@@ -57,6 +57,15 @@ def _scan(name: Table, filters: frozenset[str]) -> Statement:
         unindexed = table.c[column] + sa.literal_column("''")  # with an index, all matches would have to be sorted
         return unindexed.in_(sa.select(each_of(values).c.value))
 
+    def by_person() -> sa.ColumnElement[bool]:
+        """An action is also that of its approvers."""
+        own = table.c[columns.person].ilike(param("person", str), escape="!")
+        if name is not Table.ACTIONS:
+            return own
+        votes = schema.votes.c
+        voted = votes.approval_seq == table.c.approval_seq, votes.person.ilike(param("voter", str), escape="!")
+        return own | sa.exists().where(*voted)
+
     conditions = {
         "target": lambda: table.c[columns.target] == param("target", str),
         "topic": lambda: table.c[columns.kind] == param("topic", str),
@@ -64,11 +73,11 @@ def _scan(name: Table, filters: frozenset[str]) -> Statement:
         "kinds": lambda: among(columns.kind, "kinds"),
         "other_than": lambda: ~among(columns.kind, "other_than"),
         "states": lambda: among(columns.state, "states"),
-        "person": lambda: table.c[columns.person].ilike(param("person", str), escape="!"),
+        "person": by_person,
     }
     query = sa.select(table.c.seq, table.c[columns.at])
     query = query.where(table.c.seq < param("before"), table.c.seq >= param("first"))
-    query = query.where(*(conditions[each]() for each in sorted(filters)))  # type: ignore[no-untyped-call]
+    query = query.where(*(conditions[each]() for each in sorted(filters - {"voter"})))
     return Statement(query.order_by(table.c.seq.desc()).limit(param("limit")))
 
 
@@ -115,6 +124,8 @@ class StoredActivity:
             [values["topic"]] = lists.pop("kinds")
         if selection.person:
             values["person"] = _pattern(_TABLES[selection.table].person, selection.person)
+        if selection.person and selection.table is Table.ACTIONS:
+            values["voter"] = _pattern("person", selection.person)
         return values | {name: self._session.array(texts) for name, texts in lists.items() if texts}
 
     def _before(self, table: Table, seq: int) -> tuple[int, Micros]:

@@ -38,21 +38,26 @@ def of_service(visit: Visit) -> Values:
 
 def _policy(visit: Visit, service: Service | None) -> Values:
     policy, offset = visit.plane.fleet.policy(visit.caller), visit.number("offset")
-    stored = [(each["rule"], f"override {each['id']}") for each in policy["overrides"] if each["active"]]
-    found = [*stored, *((rule, rule["where"]) for rule in policy["rules"])]
-    found = [(rule, where) for rule, where in found if service is None or _concerns(rule, service)]
+    found = [(rule, where) for rule, where in _rules_of(policy) if service is None or _concerns(rule, service)]
     texts = [rule_in_words(rule, policy["defaults"], where) for rule, where in found[offset : offset + RULES_SHOWN]]
-    budgets = visit.plane.budgets.in_use(visit.caller, "" if service is None else service.name)[:BUDGETS_SHOWN]
+    budgets = visit.plane.budgets.in_use(visit.caller, "" if service is None else service.name)
     return {
         "problems": policy["problems"],
         "rules": [*texts, defaults_in_words(policy["defaults"], has_rules=bool(found))],
         "total": len(found),
         "offset": offset,
         "size": RULES_SHOWN,
-        "budgets": [(each, *budget_in_words(each)) for each in budgets],
+        "budgets": [(each, *budget_in_words(each)) for each in budgets[:BUDGETS_SHOWN]],
+        "has_more_budgets": len(budgets) > BUDGETS_SHOWN,
         "self_approval": policy["options"]["allow_self_approval"],
         "may_freeze": visit.may_operate(service.name) if service else visit.caller.may_somewhere(Role.OPERATOR),
     }
+
+
+def _rules_of(policy: Item) -> list[tuple[Item, str]]:
+    """Each rule with its place, as a ruling names it."""
+    stored = [(each["rule"], f"override:{each['id']}") for each in policy["overrides"] if each["active"]]
+    return [*stored, *((rule, rule["where"]) for rule in policy["rules"])]
 
 
 def _concerns(rule: Item, service: Service) -> bool:
@@ -99,7 +104,12 @@ def _answer(visit: Visit, who: str, service: Service, kind: str, source: Source)
         badge, reason = Badge("bad", "Not possible now", "ban"), reason.removeprefix("nothing was proposed: ")
     elif ruling["deferred"] and badge.tone != "bad":
         badge = Badge("warn", f"{badge.label}, but not now", "pause")
-    facts = {"Waits": ruling["deferred"], "Approvers": ruling["approvers"], "Budget": budgets_left(ruling["numbers"])}
+    facts = {
+        "Rule": _rule_of(visit, ruling),
+        "Waits": ruling["deferred"],
+        "Approvers": ruling["approvers"],
+        "Budget": budgets_left(ruling["numbers"]),
+    }
     return Card(
         id=f"answer-{source}",
         tone=badge.tone,
@@ -108,6 +118,15 @@ def _answer(visit: Visit, who: str, service: Service, kind: str, source: Source)
         lines=[reason],
         facts=[(term, text) for term, text in facts.items() if text],
     )
+
+
+def _rule_of(visit: Visit, ruling: Item) -> str:
+    """The sentence of the rule that has decided, or "" if something else has, such as a freeze."""
+    policy, where = visit.plane.fleet.policy(visit.caller), ruling["source"]
+    if ruling["rule"] == "defaults":
+        return defaults_in_words(policy["defaults"], has_rules=bool(policy["rules"])).sentence
+    rule = next((rule for rule, its in _rules_of(policy) if its == where), None)
+    return "" if rule is None else rule_in_words(rule, policy["defaults"], where).sentence
 
 
 def freezes(visit: Visit) -> Values:
