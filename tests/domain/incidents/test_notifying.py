@@ -57,6 +57,11 @@ ROWS = {
     "an announced repair gets its time": (three(), {"notified_at": at(-59)}, ""),
     "another outage": ([*WEB, fault("mail", **OVERDUE)], paged(9), "critical"),
     "the outage of a dependant": ([*WEB, fault("app", needs=("web",), **OVERDUE)], paged(9), "error"),
+    "more services behind the engine that has paged": (
+        [fault(name, observer="docker@", **OVERDUE) for name in ("web", "mail")],
+        paged(9),
+        "error",
+    ),
     "a reminder": (WEB, paged(4 * 3600), "critical"),
     "a new outage of the same service": ([fault(**OVERDUE)], paged(1, relapsed=("web",)), "critical"),
     "a new step just after a page": (WEB, paged(59, steps=step(Remedy.APPROVE)), ""),

@@ -19,7 +19,9 @@ def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story)
         for _ in range(2):
             world.wait(25)
             world.begin(Event(0, "crash_all", "queue", 0, 1))
-        world.command("approvals", "grant", pending(world)[0]["id"], "--reason", "a test")
+        [approval] = pending(world)
+        assert "Waiting for approval Roll back queue to 1.0?" in user.open("/updates")
+        world.command("approvals", "grant", approval["id"], "--reason", "a test")
         until(world, lambda: world.get("/incidents?state=resolved")["items"])
         [incident] = [world.get(f"/incidents/{each['id']}") for each in world.get("/incidents")["items"]]
         outcome = incident["outcome"]
@@ -28,6 +30,9 @@ def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story)
         assert (outcome["runs"], outcome["approved_by"]) == ({"queue": "1.0", "web": "1.0"}, ["a"])
         [failure] = [each for each in incident["tried"] if "then failed" in each["text"] and "queue:" in each["text"]]
         assert failure["at"][:18] >= incident["opened_at"][:18]
+        until(world, lambda: "Lift holds" in user.open("/updates"))
+        held = user.open("/updates").partition("1 failed")[2].partition("Today")[0]
+        assert (held.count("it failed on queue"), "Lift holds" in held) == (1, True), held
         for shown in (user.open("/incidents/INC-1/markdown"), user.open("/updates"), user.open("/incidents/INC-1")):
             assert ("shop-queue-1 crashed" in shown, "rollback approved by a" in shown) == (True, True), shown
         assert (bool(user.follow("Open the copy with the later writes of web")), user.status) == (True, 200)

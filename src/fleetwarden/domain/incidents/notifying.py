@@ -127,14 +127,19 @@ def _became_critical(case: _Notified) -> str:
 def _outage_joined(case: _Notified) -> str:
     """Notify the outages of services that have joined the incident since its last notification.
 
-    The severity is only an error if each new service is a dependency or a dependant of an announced service.
+    The severity is only an error if each new service is a dependency or a dependant of an announced service, or is out
+    of sight for the same cause.
     """
     joined = unannounced(case.incident, case.group)
     if not joined or case.quiet_for < JOINED_AFTER:
         return ""
     announced = set(case.incident.announced or ())
     dependencies = {name for fault in case.group.faults if fault.service in announced for name in fault.needs}
-    linked = all(fault.service in dependencies or announced.intersection(fault.needs) for fault in joined)
+    observers = {fault.observer for fault in case.group.faults if fault.service in announced and fault.observer}
+    linked = all(
+        fault.service in dependencies or announced.intersection(fault.needs) or fault.observer in observers
+        for fault in joined
+    )
     return ERROR if linked else case.severity
 
 

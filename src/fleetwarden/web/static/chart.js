@@ -1,6 +1,7 @@
 // The service chart: replicas on the left axis, the first signal on the right, and a line for each release, action or drift.
 (() => {
   const COUNTS = ["ready", "replicas"];
+  const LABEL_PX = 16; // a mark's line begins below the row of labels
   const target = document.getElementById("plot");
   const colour = (name) => () => getComputedStyle(target).getPropertyValue(name);
   const axis = { stroke: colour("--soft"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
@@ -19,9 +20,9 @@
     for (const [at, label] of marks.sort().reverse()) {
       const x = valToPos(Date.parse(at) / 1000, "x", true);
       if (x < bbox.left) continue;
-      ctx.stroke(new Path2D(`M${x} ${bbox.top}v${bbox.height}`));
+      ctx.stroke(new Path2D(`M${x} ${bbox.top + LABEL_PX * devicePixelRatio}V${bbox.top + bbox.height}`));
       if (x > free) continue;
-      ctx.fillText(label, Math.max(x - 4, bbox.left + ctx.measureText(label).width), bbox.top);
+      ctx.fillText(label, Math.max(x, bbox.left + ctx.measureText(label).width), bbox.top);
       free = x - ctx.measureText(label).width - 8;
     }
     ctx.restore();

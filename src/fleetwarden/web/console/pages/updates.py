@@ -48,13 +48,16 @@ def board(visit: Visit) -> Values:
     others = [each for each in known if not _hold_of(each) and each.service not in states.paused]
     lists = {
         "available": _together([each for each in others if each.available]),
-        "held": [[each] for each in held],
+        "held": _held_together(visit, held),
         "current": [[each] for each in others if not each.available and each.state is not UpdateState.ERROR],
     }
-    first = [members[0].service for each in lists.values() for members in each[:shown]]
-    items = plane.components.updates.operations.of(caller, first)
+    wanted = [members[0] for each in lists.values() for members in each[:shown]]
+    wanted += [member for members in lists["held"][:shown] for member in members[1:]]
+    items = plane.components.updates.operations.of(caller, [each.service for each in wanted])
+    for members in lists["held"][:shown]:  # the card's buttons lift the holds of its first member
+        members.sort(key=lambda each: not (each.service in items and items[each.service]["holds"]))
     visit.learn_names({members[0].service for members in lists["available"][:shown] if members[0].approval} | busy)
-    reasons = Counter(_hold_of(each) or "paused" for each in held)
+    reasons = Counter(_hold_of(members[0]) or "paused" for members in lists["held"])
     rows = [(members[0].at, _past(visit, members)) for members in _by_application(past.items)]
     return {
         "follows": bool(states.updates),
@@ -63,6 +66,7 @@ def board(visit: Visit) -> Values:
         "may_check": bool(states.updates) and caller.may_somewhere(Role.OPERATOR),
         "problems": list(_problems(states.updates))[:shown],
         "unprotected": _questions(visit, shown),
+        "rollbacks": _rollbacks(visit, shown),
         "running": [progress_card(visit, members) for members in running],
         **{
             name: [_card(visit, items[each[0].service], each) for each in found[:shown] if each[0].service in items]
@@ -74,6 +78,13 @@ def board(visit: Visit) -> Values:
         "days": formatting.by_day(rows, visit.status["at"], visit.zone),
         "next": past.next,
     }
+
+
+def _rollbacks(visit: Visit, shown: int) -> list[Card]:
+    """The rollbacks that wait for approval. A pending update is on the card of that update."""
+    pending = [each for each in visit.pending.values() if each["kind"] == Kind.ROLLBACK][:shown]
+    visit.learn_names(each["target"] for each in pending)
+    return [cards.approval_card(each) for each in pending]
 
 
 def _questions(visit: Visit, shown: int) -> list[Card]:
@@ -121,6 +132,18 @@ def _together(updates: Sequence[Update]) -> list[list[Update]]:
         groups[frozenset({update.service, *update.moves_with})].append(update)
     found = [sorted(members, key=lambda each: not each.approval) for members in groups.values()]
     return sorted(found, key=lambda members: not members[0].approval)
+
+
+def _held_together(visit: Visit, updates: Sequence[Update]) -> list[list[Update]]:
+    """Group the members of an application whose update to one version is held for one cause."""
+    groups = defaultdict[tuple[str, ...], list[Update]](list)
+    for update in updates:
+        declared = visit.plane.fleet.declaration(update.service)
+        application = declared.application if declared and update.available else ""
+        groups[application or update.service, _hold_of(update), update.available_label or update.available].append(
+            update
+        )
+    return list(groups.values())
 
 
 def _by_application(releases: Iterable[FleetRelease]) -> list[list[FleetRelease]]:
