@@ -6,7 +6,8 @@ from typing import Any
 
 from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.mcp_server.size import Json, shortened
-from fleetwarden.presentation.labels import counted, outcome_facts, setting_change
+from fleetwarden.presentation.labels import counted, setting_change
+from fleetwarden.presentation.postmortem import outcome_facts
 
 Item = Mapping[str, Any]
 RECORD_FIELDS = {

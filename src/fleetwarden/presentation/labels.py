@@ -230,9 +230,3 @@ def update_state(update: Mapping[str, Any]) -> str:
 def version_pair(recent: Mapping[str, Any]) -> str:
     """Return a recent update as "1.25.4 → 1.25.5"."""
     return " → ".join(dict.fromkeys(filter(None, (recent["before"], recent["after"]))))
-
-
-def outcome_facts(incident: Mapping[str, Any]) -> dict[str, str]:
-    """The lines about the failed release behind an incident, by their terms. None while the title still says it all."""
-    outcome = incident.get("outcome") if incident["state"] != "open" else None
-    return {term.capitalize(): text for term, text in outcome["facts"].items()} if outcome else {}

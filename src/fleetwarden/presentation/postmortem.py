@@ -5,8 +5,6 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from fleetwarden.presentation.labels import outcome_facts
-
 _MARKUP = re.compile(r"[\\`*_\[\]<>|&~]")
 
 
@@ -36,6 +34,12 @@ def markdown(incident: Mapping[str, Any]) -> str:
         lines += ["", _text(f"## Last output of {output['service']}, replica {output['replica']}"), ""]
         lines += [f"{fence}text", body, fence]
     return "\n".join(lines) + "\n"
+
+
+def outcome_facts(incident: Mapping[str, Any]) -> dict[str, str]:
+    """The lines about the failed release behind an incident, by their terms. None while the title still says it all."""
+    outcome = incident.get("outcome") if incident["state"] != "open" else None
+    return {term.capitalize(): text for term, text in outcome["facts"].items()} if outcome else {}
 
 
 def _text(value: str) -> str:

@@ -12,7 +12,9 @@ pytestmark = pytest.mark.slow
 WITH_DEPENDANT = replace(SHARED, shapes=(WEB, replace(SHARED.shape("queue"), needs="web")))
 
 
-@pytest.mark.parametrize("story", [SHARED, WITH_DEPENDANT], ids=["equals", "a dependant"])
+@pytest.mark.parametrize(
+    "story", [pytest.param(SHARED, marks=pytest.mark.deep), WITH_DEPENDANT], ids=["equals", "a dependant"]
+)
 def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story):
     with released(story, "good") as (world, user):
         until(world, lambda: len(world.get("/watches?state=running")["items"]) == 2)

@@ -73,7 +73,7 @@ def test_the_policy_shows_the_limit_that_an_automatic_rule_inherits(fleet):
 
 def test_an_update_is_approved_on_its_page(user):
     user.open("/updates")
-    assert "Deploy wiki-web 1.1.0: approved" in user.press("Approve")
+    assert "Deploy wiki-web 1.1.0: approved" in user.press("Approve: Deploy")
 
 
 def test_the_request_that_ends_an_outage_is_listed_before_an_older_update(user):

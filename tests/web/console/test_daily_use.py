@@ -112,7 +112,7 @@ def test_the_question_box_answers_for_a_person_and_for_repair_and_starts_no_anal
     request(fleet, "restart", "web")
     fleet.run(30)
     shown = fleet.user().open("/policy?kind=restart_service&target=web")
-    assert re.search("You: allowed Budget 98 of 99 left .* Automatic repair: approval required", shown), shown
+    assert re.search("You: allowed Rule .* Budget 98 of 99 left .* Automatic repair: approval required", shown), shown
     assert "Restarts of web 98 of 99 left in 1 h" in shown
     assert "by automatic repair need approval. At most 99 of a kind for each service in 1 h." in shown
 

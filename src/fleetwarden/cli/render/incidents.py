@@ -6,7 +6,7 @@ from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.presentation.help_entries import help_commands
-from fleetwarden.presentation.labels import outcome_facts
+from fleetwarden.presentation.postmortem import outcome_facts
 from fleetwarden.presentation.times import ago, localised, zoned
 
 _TONES = {"open": "bad", "recovering": "warn", "resolved": "good"}

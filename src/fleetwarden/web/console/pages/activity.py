@@ -9,6 +9,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.postmortem import outcome_facts
 from fleetwarden.web.console import cards, formatting, progress, records
 from fleetwarden.web.console.components import Choice
 from fleetwarden.web.console.pages.heading import heading
@@ -114,6 +115,7 @@ def _outputs(visit: Visit, story: Story) -> Values:
         "captured": visit.plane.lists.show(visit.caller, "executions", action["id"])["captured"],
         "output": output if is_own else None,
         "incident": incident,
+        "outcome": list(outcome_facts(incident).items()) if incident else [],
     }
 
 

@@ -8,8 +8,7 @@ from fastapi import Response
 
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.labels import outcome_facts
-from fleetwarden.presentation.postmortem import markdown
+from fleetwarden.presentation.postmortem import markdown, outcome_facts
 from fleetwarden.web.console import cards, formatting, progress
 from fleetwarden.web.console.frame import attachment
 from fleetwarden.web.console.inbox import Inbox, outages_first
