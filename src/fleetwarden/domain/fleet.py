@@ -162,6 +162,7 @@ class ProcessSpec(Record):
     host: str = ""  # empty: the host of the plane that first starts it
     health: HealthCheck = HealthCheck()
     stop_grace_s: float = 10.0  # SIGTERM, then SIGKILL after this long
+    scale_down_grace_s: float | None = None  # takes the place of `stop_grace_s` in a scale-down
     versions: Mapping[str, VersionSpec] = {}
     stop_scope: str = "all"  # or "main": only the main process gets SIGTERM, and it stops its children itself
     upstream: Upstream | None = None
@@ -182,7 +183,7 @@ class ProcessSpec(Record):
             del fields["stop_scope"]
         if self.upstream is None:
             del fields["upstream"]
-        del fields["env_file"], fields["env_file_source"]
+        del fields["env_file"], fields["env_file_source"], fields["scale_down_grace_s"]
         if self.pin_env_file is not False:  # stored approvals have the field only where it is declared as false
             del fields["pin_env_file"]
         return {"host": self.host, "spec": digest([fields, version])}
@@ -522,7 +523,11 @@ class ObservedInstance(Record, gc=False):  # 10,000 per pass, and never in a ref
     version_label: str = ""  # of its image
     ports: Mapping[int, int] | None = None  # as in `Listening`, if the port probe has an answer from this run
     unanswered: str = ""  # how a port that had answered keeps failing, although the replica counts as ready
-    # What follows is set by the plane, never by an observer: see `domain.availability.allowance`.
+    removal_rank: int | None = None  # where the platform has an order: a scale-down takes the lowest first
+    # What follows is set by the plane, never by an observer: see `domain.busy` and `domain.availability.allowance`.
+    busy: float | None = None  # the number of things that it has in progress; None if that is unknown
+    busy_problem: str = ""  # why it is unknown, although the service has a reading
+    cpu_percent: float | None = None  # measured only just before a scale-down without a reading
     quiet_until: Micros = 0  # it is stopped for a snapshot, which is no outage before then
     allowance_s: float = 0.0
     protected: bool = False  # only a person may have it stopped
@@ -570,6 +575,7 @@ class ObservedService(Record, gc=False):
     presence: Presence = Presence.STARTED
     ready: int = 0
     existing: int = 0  # instances that live
+    stopping: int = 0  # replicas that a scale-down has removed, and that are still finishing their work
     total: int = 0  # wanted count: slots made, dead ones included
     version: str = ""  # of all that live; where there is no slot, the one that ran last, where known
     instances: tuple[ObservedInstance, ...] = ()

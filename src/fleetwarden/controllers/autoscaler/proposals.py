@@ -13,7 +13,7 @@ from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
-from fleetwarden.domain.autoscaling.parser import NATIVE
+from fleetwarden.domain.autoscaling.parser import NATIVE, REPLICAS_MAX
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts
 from fleetwarden.domain.autoscaling.tracking.rates import next_increase_s, with_rates
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
@@ -128,6 +128,12 @@ class ProposalBuilder:
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
+            if desired > current and (stopping := look.seen[name].stopping):
+                desired = verdicts.desired[row] = max(current, min(desired, _capacity(services[name]) - stopping))
+                if desired == current:
+                    _hold(verdicts, inputs, row, Reason.PREVENTED)
+                    inputs.skipped[row] = "replicas that are still stopping use up its quota or cost ceiling"
+                    continue
             if desired < current:
                 desired = verdicts.desired[row] = self._lowest_allowed(
                     services[name], look.seen[name], desired, current
@@ -263,6 +269,14 @@ def _ledger(
             if (row := tx.intents.by_action(action)) is not None  # in any state: the change was applied
         ]
     return tx.cooldowns.last_scales(names), unknown, changes
+
+
+def _capacity(service: Service) -> int:
+    """How many replicas may exist at once, those that are stopping included."""
+    assert service.scaling is not None
+    unit, cost = service.unit, service.scaling.cost
+    quota = REPLICAS_MAX if unit is None or unit.max_units is None else unit.max_units - unit.burst_units
+    return quota if cost is None else min(quota, cost.affordable)
 
 
 def _hold(verdicts: Verdicts, inputs: TickInputs, row: int, reason: Reason) -> None:

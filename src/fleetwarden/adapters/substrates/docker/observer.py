@@ -216,6 +216,8 @@ class DockerFleetObserver:
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
+            if finishing := sum(each.alive for each in endpoint.removed.get(spec.selector, ())):
+                observed = replace(observed, stopping=observed.stopping + finishing)
             observed = endpoint.ports.applied(service, observed, replicas)
             if observed.presence is Presence.STOPPED_BY_OTHER and endpoint.awaits_compose(replicas[0].container):
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)

@@ -85,6 +85,8 @@ class KubernetesFleetObserver:
         pods = reader.pods(spec, workload)
         cordoned = {pod.spec.node_name for pod in pods if pod.lost_readiness and self._cordoned(cache, pod)}
         observed = observation(service, workload, pods, at, cordoned)
+        if service.scaling is not None:
+            observed = msgspec.structs.replace(observed, stopping=len(cache.terminating(spec, workload)))
         protected = {pod.metadata.uid for pod in pods if pod.lost_readiness and _is_protected(cache, pod)}
         try:
             scalers = cache.scalers(spec)

@@ -72,6 +72,10 @@ class Reader:
         pods = self.find(PODS, spec.namespace, (spec.workload_kind, spec.name), workload.spec.selector)
         return sorted((pod for pod in pods if pod.active), key=_age)
 
+    def terminating(self, spec: KubernetesSpec, workload: Workload) -> list[Pod]:
+        pods = self.find(PODS, spec.namespace, (spec.workload_kind, spec.name), workload.spec.selector)
+        return [pod for pod in pods if pod.metadata.deletion_timestamp is not None]
+
     def scalers(self, spec: KubernetesSpec) -> dict[str, str]:
         """The autoscalers that target it, by controller mode.  KEDA's own HPA is covered by its ScaledObject."""
         found: dict[str, str] = {}

@@ -6,12 +6,15 @@ never decides, retries or touches another service.
 """
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from threading import Event, Lock
 
 import msgspec
 
+from fleetwarden.adapters.substrates.process.departures import Departures
+from fleetwarden.domain.busy.choice import stop_places
+from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
@@ -37,6 +40,7 @@ from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.actuation import ActuationCall
 
 REPLICAS_MAX = 1000  # processes of one service on one host
+LEAVE_AFTER_S = 2.0  # a scale-down waits this long for its processes, which then finish on their own
 _ENDING_KINDS = frozenset({Kind.STOP, Kind.RESTART, Kind.SCALE, *versions.ROLLOUTS})
 
 
@@ -71,8 +75,9 @@ class ProcessActuator:
     in_process = True
 
     def __init__(
-        self, supervisor: Supervisor, launcher: Launcher, terminator: Terminator, observer: ProcessObserver
+        self, supervisor: Supervisor, launcher: Launcher, terminator: Terminator, observer: ProcessObserver, departures: Departures
     ) -> None:
+        self._departures = departures
         self._supervisor = supervisor
         self._clock = supervisor.clock
         self._launcher = launcher
@@ -201,12 +206,11 @@ class ProcessActuator:
     def _start(self, job: _Job) -> str:
         """Start the slots that have no live instance, terminating their leftovers first."""
         wanted = job.param("replicas", job.service.replicas)
-        missing = [
-            index for index in range(wanted) if (slot := job.inventory.slot(index)) is None or slot.leader is None
-        ]
+        live = {slot.index for slot in job.inventory.counted if slot.leader is not None}
+        missing = _free_slots(job, live, wanted)
         self._fill(job, missing)
         if job.account.started:
-            self._tidy(job, wanted)
+            self._tidy(job, missing)
         running = wanted - len(missing)
         return f"started {job.service.name}" + (f", {running} of {wanted} were running already" if running else "")
 
@@ -277,13 +281,13 @@ class ProcessActuator:
         wanted, counted = job.param("replicas", 0), job.inventory.counted
         name, previous = job.service.name, len(counted)
         if wanted > previous:
-            taken = {slot.index for slot in counted}
-            free = (index for index in range(wanted + previous) if index not in taken)
-            self._fill(job, [next(free) for _ in range(wanted - previous)])
+            self._fill(job, _free_slots(job, {slot.index for slot in counted}, wanted))
             if job.account.started:
                 self._noting(job, partial(self._supervisor.slots.remove_emptied, name))
         elif wanted < previous:
-            self._take_away(job, counted[wanted:], SlotState.REMOVING, None if wanted else EmptiedBy.SCALE)
+            places = stop_places(job.call.observed)
+            in_order = sorted(reversed(counted), key=lambda slot: places.get(str(slot.index), 0))
+            self._take_away(job, in_order[: previous - wanted], SlotState.REMOVING, None if wanted else EmptiedBy.SCALE)
         return f"scaled {name} from {previous} to {wanted} replica{'' if wanted == 1 else 's'}"
 
     def _stop(self, job: _Job) -> str:
@@ -300,8 +304,18 @@ class ProcessActuator:
                 job.account.fail(error)
                 continue
             slot = job.inventory.slot(index)
-            if slot is None or not slot.leftovers or self._end(job, [slot]).complete:
+            if slot is None or self._vacate(job, slot):
                 self._launch(job, service, index, fresh=slot is None or not slot.counts)
+
+    def _vacate(self, job: _Job, slot: SlotView) -> bool:
+        """End whatever still runs in the slot, and return whether it is empty."""
+        if not slot.is_leaving:
+            return not slot.leftovers or self._end(job, [slot]).complete
+        if slot.leader is not None:
+            job.account.note(f"{job.service.name}#{slot.index} was still finishing its work, but its port is needed")
+        is_empty = self._end(job, [slot]).complete
+        self._departures.sweep(job.service.name)
+        return is_empty
 
     def _launch(self, job: _Job, service: Service, index: int, *, fresh: bool) -> int | None:
         """Spawn a process and return its pid, or record the failure and return None."""
@@ -325,15 +339,21 @@ class ProcessActuator:
             job.account.note(launched.note)
         return launched.pid
 
-    def _end(self, job: _Job, slots: Sequence[SlotView]) -> Termination:
-        """Terminate all processes in these slots."""
+    def _end(self, job: _Job, slots: Sequence[SlotView], *, may_leave: bool = False) -> Termination:
+        """Terminate all processes in these slots. With `may_leave`, slow ones finish their work after this call."""
+        grace_s = job.spec.scale_down_grace_s or job.spec.stop_grace_s
+        leaves = may_leave and grace_s > LEAVE_AFTER_S and not any(slot.spare for slot in slots)
+        kill_at = self._clock.now() + round(grace_s * SECOND)
         ending = self._endings.end(
             job.service.name,
             slots,
             grace_s=job.spec.stop_grace_s,
             deadline=job.call.deadline,
             main_first=job.spec.stop_scope == "main",
+            leave_after_s=LEAVE_AFTER_S if leaves else None,
         )
+        if leaves and ending.signalled and not (ending.complete or ending.trouble):
+            ending = self._leave(job, slots, ending, kill_at)
         job.account.end(ending)
         if ending.complete and (spares := [slot.index for slot in slots if slot.spare is not None]):
             self._noting(job, partial(self._supervisor.slots.remove_spare, job.service.name, *spares))
@@ -341,6 +361,24 @@ class ProcessActuator:
             for other in slot.others:
                 job.account.note(f"pid {other.stat.pid} was a second live process of {job.service.name}#{slot.index}")
         return ending
+
+    def _leave(self, job: _Job, slots: Sequence[SlotView], ending: Termination, kill_at: int) -> Termination:
+        """Record the deadline of the slots that have not ended yet. They then no longer count as replicas."""
+        name, now = job.service.name, self._supervisor.inventory(job.service.name)
+        for slot in filter(None, (now.slot(each.index) for each in slots)):
+            if slot.leader is not None or slot.leftovers:
+                record = self._marked(name, slot, SlotState.REMOVING, job.call.key)
+                later = job.spec.stop_scope == "main" and slot.leader is not None
+                try:
+                    self._supervisor.slots.write(
+                        msgspec.structs.replace(record, kill_at=kill_at, signals_children=later)
+                    )
+                except FleetError:  # nothing would end it later
+                    return self._endings.end(name, slots, grace_s=job.spec.stop_grace_s, deadline=job.call.deadline)
+                job.account.note(f"{name}#{slot.index} may finish its work until {rfc3339(kill_at)}")
+        self._departures.watch(name)
+        ended = tuple(pid for pid in ending.signalled if pid not in ending.remaining)
+        return Termination(signalled=ended)
 
     def _take_away(self, job: _Job, slots: Sequence[SlotView], state: SlotState, emptied: EmptiedBy | None) -> None:
         """Terminate and remove these slots. `emptied` is recorded if none remains.
@@ -356,7 +394,7 @@ class ProcessActuator:
         try:
             if job.spec.upstream is not None and emptied is None:
                 self._drain(job, occupied, for_good=True)
-            ending = self._end(job, slots)
+            ending = self._end(job, slots, may_leave=state is SlotState.REMOVING)
             started = ending.complete or bool(ending.signalled)
         finally:
             if not started:  # a later exit must not be attributed to this action
@@ -370,17 +408,18 @@ class ProcessActuator:
             record = Emptied(by=emptied, key=key, at=self._clock.now(), version=version, count=count)
             self._noting(job, partial(files.write_emptied, name, record))
         gone = [slot.index for slot in slots if slot.file is not None or slot.leader is not None]
-        self._noting(job, partial(files.remove, name, *gone))
+        after = self._supervisor.inventory(name).leaving if state is SlotState.REMOVING else ()
+        self._noting(job, partial(files.remove, name, *set(gone).difference(slot.index for slot in after)))
         job.account.remove(gone)
 
-    def _tidy(self, job: _Job, wanted: int) -> None:
+    def _tidy(self, job: _Job, started: Sequence[int]) -> None:
         """After a start, remove the stop marker and the slots that it did not restore."""
         files, name = self._supervisor.slots, job.service.name
         self._noting(job, partial(files.remove_emptied, name))
         void = [
             slot.index
             for slot in job.inventory.slots
-            if slot.index >= wanted and not (slot.leader or slot.leftovers) and not (slot.counts and slot.this_boot)
+            if slot.index not in started and not (slot.leader or slot.leftovers) and not (slot.counts and slot.this_boot)
         ]
         self._noting(job, partial(files.remove, name, *void))
 
@@ -406,6 +445,20 @@ class ProcessActuator:
             pid=process.pid,
             ticks=process.ticks,
         )
+
+
+def _free_slots(job: _Job, taken: Collection[int], wanted: int) -> list[int]:
+    """Return the slots to start so that there are `wanted`. A scale-down may have left gaps, which are filled first.
+
+    A slot whose process is still finishing is passed over, unless the service would then leave its range of ports.
+    """
+    inventory, scaling = job.inventory, job.service.scaling
+    known = {slot.index for slot in inventory.counted}
+    finishing = {slot.index for slot in inventory.leaving if slot.leader is not None or slot.leftovers}
+    slots = max(wanted, 0 if scaling is None else scaling.max) if job.spec.port else wanted + len(finishing)
+    free = {*range(slots), *known}.difference(taken)
+    in_order = sorted(free, key=lambda index: (index in finishing, index not in known, index))
+    return in_order[: max(0, wanted - len(taken))]
 
 
 def _unknown_version(request: ActionRequest, service: Service) -> Refused | None:

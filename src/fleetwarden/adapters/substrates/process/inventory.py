@@ -45,6 +45,12 @@ class SlotView(msgspec.Struct, frozen=True, kw_only=True):
     spare: SlotView | None = None  # the process that is to replace this one
 
     @property
+    def is_leaving(self) -> bool:
+        """Whether a scale-down has removed it, and has left its processes to finish their work."""
+        record = self.own_record
+        return record is not None and record.kill_at is not None
+
+    @property
     def is_half_replaced(self) -> bool:
         return self.spare is not None or (self.record is not None and self.record.draining and self.leader is not None)
 
@@ -80,6 +86,10 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def counted(self) -> tuple[SlotView, ...]:
         return tuple(slot for slot in self.slots if slot.counts)
+
+    @property
+    def leaving(self) -> tuple[SlotView, ...]:
+        return tuple(slot for slot in self.slots if slot.is_leaving)
 
     def slot(self, index: int) -> SlotView | None:
         return next((slot for slot in self.slots if slot.index == index), None)
@@ -160,7 +170,7 @@ def _view(
         leftovers = tuple(sorted(family(service, index, recorded, table).values(), key=lambda stat: stat.ticks))
     else:
         others = _others(leader, key, heads)
-    return SlotView(
+    view = SlotView(
         index=index,
         file=file,
         leader=leader,
@@ -170,6 +180,7 @@ def _view(
         counts=leader is not None or busy or _counts(file, this_boot=this_boot, empty=not leftovers),
         this_boot=this_boot or leader is not None,
     )
+    return msgspec.structs.replace(view, counts=busy) if view.is_leaving else view
 
 
 def _leader(

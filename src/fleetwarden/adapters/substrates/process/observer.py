@@ -7,7 +7,7 @@ A service's `observed_at` is that of its oldest reading, since a probe may outla
 """
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from threading import Lock
 
@@ -44,7 +44,7 @@ class ProcessObserver:
     """Observer for the `process` substrate.
 
     `probes_max` limits concurrent probes. `budget_s` limits the wait for them, and is at most 9 to stay within the
-    port's 10 s.
+    port's 10 s. `on_leaving` gets the name of a service whose removed processes have yet to end.
     """
 
     name = "process"
@@ -59,7 +59,9 @@ class ProcessObserver:
         budget_s: float = 8.0,
         upstreams: Upstreams | None = None,
         ports: PortProbes | None = None,
+        on_leaving: Callable[[str], None] = lambda _: None,
     ) -> None:
+        self._on_leaving = on_leaving
         self._ports = ports
         self._upstreams = upstreams
         assert 0 < budget_s <= 9
@@ -86,6 +88,8 @@ class ProcessObserver:
         self._monitor.probe([self._probes(*each) for each in taken], at)
         seen = {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
         for service, spec, inventory in taken:
+            if seen[service.name].stopping:
+                self._on_leaving(service.name)
             if spec.port is not None and self._ports is not None:
                 seen[service.name] = self._ports.applied(service, inventory, seen[service.name])
         return seen | {each.name: self._with_upstream(each, seen[each.name]) for each, spec in local if spec.upstream}
@@ -146,7 +150,7 @@ class ProcessObserver:
             return []
         return [
             Probe(slot.leader.id, own.health, partial(self._prober.probe, service, own, slot.index, slot.record))
-            for slot in inventory.slots
+            for slot in inventory.counted
             if slot.leader
             and (own := _with_own_check(service, spec, inventory, slot)).health.kind is not HealthKind.ALIVE
         ]
@@ -230,6 +234,7 @@ class ProcessObserver:
             ready=ready,
             ready_in_rollout=ready if service.rollout.order == START_FIRST else max(0, ready - 1),
             existing=sum(bool(slot.leader or slot.leftovers or slot.spare) for slot in inventory.slots) + len(further),
+            stopping=len(inventory.leaving),
             total=total,
             version=versions.pop() if len(versions) == 1 else "",
             instances=(*first, *further),
@@ -370,5 +375,5 @@ def _with_own_check(service: Service, spec: ProcessSpec, inventory: Inventory, s
 
 
 def _leftovers_of_no_slot(inventory: Inventory) -> str:
-    pids = [str(stat.pid) for slot in inventory.slots if not slot.counts for stat in slot.leftovers]
+    pids = [str(stat.pid) for slot in inventory.slots if not (slot.counts or slot.is_leaving) for stat in slot.leftovers]
     return f"left over, though its slot is gone: pid {', '.join(pids)}" if pids else ""

@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.adapters.substrates.commands import Placeholders, read_command
 from fleetwarden.adapters.substrates.health.parser import PORT_MAX, read_health
 from fleetwarden.adapters.substrates.placeholders import KNOWN, escape, placeholders
@@ -145,6 +146,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         host=host,
         health=health,
         stop_grace_s=grace,
+        scale_down_grace_s=None if "stop_grace_s" in keys else FINISH_S,
         stop_scope=scope or "all",
         versions=versions,
         upstream=upstream,

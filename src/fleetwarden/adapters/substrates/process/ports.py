@@ -13,7 +13,7 @@ def port_for(service: Service, inventory: Inventory, index: int, *, spare: bool 
     if first is None:
         return None
     own, held = [], set()
-    for slot in inventory.counted:
+    for slot in (*inventory.counted, *inventory.leaving):
         for record in (each.record for each in (slot, slot.spare) if each is not None and each.record is not None):
             same_range = record.launched is not None and record.launched.port == first
             if slot.index == index and not spare:

@@ -85,6 +85,8 @@ class SlotRecord(msgspec.Struct, frozen=True, kw_only=True):
     launched: LaunchSpec | None = None
     folder: tuple[str, str] | None = None  # its working folder, and where links led from there, if they did
     draining: bool = False  # it is out of the upstream file, and about to be stopped
+    kill_at: Micros | None = None  # a scale-down has signalled it, and it may finish its work until then
+    signals_children: bool = False  # its children have not been signalled, and are once it has exited
     format: int = _FORMAT
 
     @property
@@ -218,6 +220,12 @@ class SlotFiles:
     def remove(self, service: str, *indices: int) -> None:
         """Delete these slot files, readable or not."""
         self._unlink(service, *(self._path(service, index) for index in indices))
+
+    def remove_unchanged(self, record: SlotRecord) -> None:
+        """Delete the record's file, unless another process has taken its slot."""
+        with self._alone(record.service):
+            if self._slot(record.service, record.index) == record:
+                self._path(record.service, record.index).unlink()
 
     def write_emptied(self, service: str, emptied: Emptied) -> None:
         """Note that the service has no slots, and through which action."""

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from fleetwarden.adapters.substrates.process.departures import Departures
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
 from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
 from fleetwarden.adapters.substrates.process.endpoints import ProcessEndpoints
@@ -72,12 +73,15 @@ class ProcessSubstrate:
         public = child_environment(inherited, ProcessSpec(command=()), {}, None)
         self._upstreams = Upstreams(self.supervisor, public, on_exit or (lambda _: None), acting=acting)
         self._ports = PortProbes(self.supervisor.slots, on_exit or (lambda _: None))
+        terminator = Terminator(self.supervisor, signaller or PosixSignaller())
+        self._departures = Departures(self.supervisor, terminator)
         self.observer = ProcessObserver(
             self.supervisor,
             inherited,
             probes_max=probes_max,
             upstreams=self._upstreams,
             ports=self._ports if acting else None,
+            on_leaving=self._departures.watch if acting else lambda _: None,
         )
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
         self.endpoints = ProcessEndpoints(self.supervisor, self.observer.starting).endpoints
@@ -85,8 +89,7 @@ class ProcessSubstrate:
         secrets = ProcessSecrets(public, SecretDigests(data / "secret-digests"))
         self.evidence = ProcessEvidence(self.supervisor, self.logs, secrets)
         launcher = Launcher(self.supervisor, spawner or PosixSpawner(), self.logs, inherited, secrets)
-        terminator = Terminator(self.supervisor, signaller or PosixSignaller())
-        self.actuator = ProcessActuator(self.supervisor, launcher, terminator, self.observer)
+        self.actuator = ProcessActuator(self.supervisor, launcher, terminator, self.observer, self._departures)
         self.stepper = self.actuator.stepper
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> recovery.Judgement:
@@ -120,6 +123,7 @@ class ProcessSubstrate:
 
     def close(self) -> None:
         """Stop watching, probing and rotating. Instances keep running."""
+        self._departures.close()
         self._upstreams.close()
         self._ports.close()
         self.observer.close()

@@ -5,6 +5,7 @@ only when all its processes are gone, including orphans. No signal is sent at or
 is sent early enough to observe its effect. Only processes proven to belong to the slot are signalled.
 """
 
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from signal import SIGKILL, SIGTERM, Signals
 from threading import Event
@@ -84,10 +85,12 @@ class Terminator:
         deadline: float,
         main_first: bool = False,
         spare: bool | None = None,
+        leave_after_s: float | None = None,
     ) -> Termination:
         """Terminate the slots' processes, with `grace_s` between SIGTERM and SIGKILL. `deadline` is monotonic.
 
         With `main_first`, the other processes get SIGTERM only once the recorded ones have ended.
+        With `leave_after_s`, return that early in the grace period, and leave the rest of it to the caller.
         Raises Refused (`self_target`) or Retryable, but only before the first signal.
         """
         alive = self._members(service, slots, spare=spare)
@@ -99,6 +102,8 @@ class Terminator:
         run = _TerminationRun(self._signaller)
         kill_at = min(started + grace_s, deadline - min(KILL_WAIT_S, (deadline - started) / 2))
         give_up = min(deadline, kill_at + KILL_WAIT_S)
+        if leave_after_s is not None:
+            kill_at, give_up = math.inf, min(deadline, started + leave_after_s)
         recorded = {self._recorded(each) for slot in slots for each in (slot, slot.spare) if each is not None}
         mains = {process for process in alive if main_first and process in recorded}
         run.send([alive[main] for main in mains] or alive.values(), SIGTERM, groups=not mains)
@@ -119,7 +124,7 @@ class Terminator:
             elif mains and mains.isdisjoint(alive):
                 mains = set()
                 run.send(alive.values(), SIGTERM)
-            until = give_up if now >= kill_at else kill_at
+            until = give_up if now >= kill_at else min(kill_at, give_up)
             self._clock.wait(never, min(step, until - now))
             step = min(step * 2, _STEP_MAX_S)
 

@@ -5,9 +5,12 @@ id.  One that was stopped, paused, recreated or restarted since the authorising 
 """
 
 from collections.abc import Sequence
+from concurrent.futures import wait
 from itertools import count, islice
 from threading import Event
 
+from fleetwarden.domain.busy.choice import stop_places
+from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.adapters.substrates.docker.actions import guards, hooks, recreate
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources
@@ -16,6 +19,8 @@ from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
+
+LEAVE_AFTER_S = 2.0  # a scale-down waits this long for its containers, which then finish on their own
 
 
 class ContainerActions:
@@ -67,12 +72,47 @@ class ContainerActions:
             operation.note(hooks.post_start(operation, container))
 
     def _end(self, container: Container, cause: ExitCause, verb: str = "stop") -> None:
-        operation = self._operation
-        failure = hooks.pre_stop(operation, container)
+        failure = self._drain(container)
+        self._operation.end_run(container, cause, verb)
+        self._operation.note(failure)
+
+    def _drain(self, container: Container) -> str:
+        """Run its pre-stop hooks, and return why one has failed, or ""."""
+        failure = hooks.pre_stop(self._operation, container)
         if container.serving and self._endpoint.compose.declared(container).pre_stop:
-            self._endpoint.clock.wait(Event(), operation.call.service.rollout.drain_s or 0.0)
-        operation.end_run(container, cause, verb)
-        operation.note(failure)
+            self._endpoint.clock.wait(Event(), self._operation.call.service.rollout.drain_s or 0.0)
+        return failure
+
+    def _remove(self, replicas: Sequence[Replica], kept: Replica) -> None:
+        """Stop the replicas, and delete all but `kept`. One that works may finish that work after this call."""
+        operation, departures = self._operation, []
+        for replica in replicas:
+            container, keep = replica.container, replica is kept
+            works = container.state == "running" and replica.status is not InstanceStatus.DOWN
+            if replica.parked and container.alive:
+                self._supersede(replica, keep=keep)
+            elif works and container.scale_down_timeout_s > LEAVE_AFTER_S:
+                operation.note(self._drain(container))
+                stop = operation.depart(container, ExitCause.SCALED_TO_ZERO if keep else ExitCause.REMOVED)
+                departures.append((replica, stop))
+            else:
+                self._end(container, ExitCause.SCALED_TO_ZERO if keep else ExitCause.INTERRUPTED)
+                if not keep:
+                    operation.write(f"/containers/{container.id}", method="DELETE")
+                operation.completed.append(f"{'stopped' if keep else 'removed'} {replica.name}")
+        wait([stop for _, stop in departures], LEAVE_AFTER_S)
+        for replica, stop in departures:
+            if stop.done():
+                with operation.engine_errors("POST"):
+                    stop.result()
+            until = rfc3339(self._endpoint.state.history(replica.container.id).own_at)
+            finishing = "" if stop.done() else f", which may finish its work until {until}"
+            operation.completed.append(f"{'stopped' if replica is kept else 'removed'} {replica.name}{finishing}")
+
+    def _supersede(self, finishing: Replica, *, keep: bool = False) -> None:
+        """The template of a service at zero cannot start while it still finishes its work, so it is removed instead."""
+        if not keep:
+            self._endpoint.state.update(finishing.container.id, own_cause=ExitCause.REMOVED)
 
     def _start(self, replica: Replica) -> None:
         recreate.start(self._operation, replica.container.id)
@@ -97,17 +137,15 @@ class ContainerActions:
         ranked = sorted(self._replicas, key=rank)
         source = min(named or ranked, key=lambda replica: (replica.leftover is not None, rank(replica)))
         template = source.settled
+        if wanted:
+            ranked = self._keeping_busy([each for each in ranked if not (each.parked and each.container.alive)])
         if wanted > len(ranked):
             if not named:
                 reason = f"no container of {operation.spec.selector} has the requested revision any more"
                 raise Refused(reason, code="target_changed")
             guards.check_scalable(operation.spec, template)
-        for replica in reversed(ranked[wanted:]):
-            keep = replica is ranked[0]
-            self._end(replica.container, ExitCause.SCALED_TO_ZERO if keep else ExitCause.INTERRUPTED)
-            if not keep:
-                operation.write(f"/containers/{replica.container.id}", method="DELETE")
-            operation.completed.append(f"{'stopped' if keep else 'removed'} {replica.name}")
+        if surplus := ranked[wanted:]:
+            self._remove(surplus[::-1], kept=ranked[0])
         for replica in ranked[:wanted]:
             if (
                 replica.leftover is None
@@ -115,9 +153,21 @@ class ContainerActions:
                 and (start_all or replica.parked or replica.container.unstarted)
             ):
                 self._start(replica)
-        taken = {replica.container.number for replica in ranked}
+        removed = self._endpoint.removed.get(operation.spec.selector, ())
+        taken = {container.number for container in (*(each.container for each in self._replicas), *removed)}
         for number in islice((number for number in count(1) if number not in taken), max(0, wanted - len(ranked))):
             operation.completed.append(f"added {recreate.add_replica(operation, template, number, source.newest)}")
+        for replica in self._replicas:
+            if replica not in ranked:
+                self._supersede(replica)
+
+    def _keeping_busy(self, ranked: list[Replica]) -> list[Replica]:
+        """Move the busiest replicas to the front, where the plane has measured them."""
+        observed = self._operation.call.observed
+        if observed is None or all(each.busy is None and each.cpu_percent is None for each in observed.instances):
+            return ranked
+        places = stop_places(observed)
+        return sorted(ranked, key=lambda replica: -places.get(replica.name, -1))
 
     def _inspect(self, reference: str, name: str) -> Replica:
         container = self._endpoint.inventory.inspect(reference)

@@ -1,6 +1,7 @@
 """One action in progress: its deadline, its writes to the engine, and the steps that it has completed."""
 
 from collections.abc import Iterator, Mapping
+from concurrent.futures import Future
 from contextlib import contextmanager, nullcontext, suppress
 
 from fleetwarden.adapters.substrates.docker.actions import addresses
@@ -74,7 +75,16 @@ class Operation:
         self.check_deadline()
         self.wrote = True
         try:
-            return self.engine.write(method, path, body, query, self.left_s + LAST_WRITE_S, headers)
+            with self.engine_errors(method):
+                return self.engine.write(method, path, body, query, self.left_s + LAST_WRITE_S, headers)
+        finally:
+            self.endpoint.inventory.invalidate(path.split("/")[2])
+
+    @contextmanager
+    def engine_errors(self, method: str) -> Iterator[None]:
+        """Raise the error of a write as NoResponse or Refused."""
+        try:
+            yield
         except EngineError as error:
             # 502 to 504 come from a proxy, and a Swarm manager that times out may still commit the write.
             # So may an earlier removal that got no reply.
@@ -83,8 +93,12 @@ class Operation:
                 raise NoResponse(str(error)) from error
             code = "denied" if error.status in (401, 403) else "engine_error"
             raise Refused(str(error), code="target_changed" if "out of sequence" in str(error) else code) from error
-        finally:
-            self.endpoint.inventory.invalidate(path.split("/")[2])
+
+    def depart(self, container: Container, cause: ExitCause) -> Future[None]:
+        """Begin the stop of a scale-down, which may outlast the action. See `Departures.begin`."""
+        self.check_deadline()
+        self.wrote = True
+        return self.endpoint.departures.begin(container, cause, self.call.key)
 
     def end_run(self, container: Container, cause: ExitCause, verb: str = "stop") -> None:
         """Stop or restart."""

@@ -8,6 +8,7 @@ from pathlib import Path
 from threading import Lock
 from typing import NamedTuple
 
+from fleetwarden.adapters.substrates.docker.workloads.departures import Departures
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
@@ -89,6 +90,8 @@ class Endpoint:
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self._with_health, self.state.version_of)
         self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change)
+        self.departures = Departures(engine, self.inventory, self.state, clock)
+        self.removed: dict[str, list[Container]] = {}  # by selector: those of a scale-down that still exist
         self.kept_images = KeptImages(engine, self.state, clock, self.events.tag_epoch)
         self.listed: Sequence[Listed] = ()
         self._jobs: Collection[DockerSpec] = ()
@@ -122,6 +125,7 @@ class Endpoint:
                     group.append(container)
                     if container.auto_remove and container.alive and not (container.interactive or spec in self._jobs):
                         self.state.expect_removal(container, spec.selector)
+        groups = {selector: self._without_removed(selector, group) for selector, group in groups.items()}
         for container_id in self._kept_until:
             if groups.get(self.state.history(container_id).auto_removed_as[0]) == []:
                 self.state.record_removal(container_id, self.clock.now())
@@ -131,6 +135,17 @@ class Endpoint:
         found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
         self.last.update(found)
         return found
+
+    def _without_removed(self, selector: str, containers: list[Container]) -> list[Container]:
+        """A container that a scale-down has removed is no replica, even while it finishes its work."""
+        kept, removed = [], []
+        for container in containers:
+            cause = self.departures.cause_of(container)
+            (removed if cause is ExitCause.REMOVED else kept).append(container)
+            if cause is ExitCause.REMOVED or (cause is not None and container.alive and container.id not in self.stopping):
+                self.departures.resume(container)
+        self.removed[selector] = removed
+        return kept
 
     def _list(self, selectors: Collection[str], acting: set[str], *, observing: bool) -> Sequence[Listed]:
         """Return the engine's containers, by the cheapest read that is fresh enough for these workloads."""
@@ -164,7 +179,7 @@ class Endpoint:
         return self.replicas([spec.selector])[spec.selector]
 
     def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
-        cause = self.state.exit_cause(container, self.clock.now())
+        cause = self.departures.cause_of(container) or self.state.exit_cause(container, self.clock.now())
         declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
         # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
         by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
@@ -325,6 +340,7 @@ class Endpoint:
         return f"{spec.selector} not found at {self.engine.address}; check the name with {command}"
 
     def close(self) -> None:
+        self.departures.close()
         self.served.close()
         self.checks.close()
         self.ports.polls.close()

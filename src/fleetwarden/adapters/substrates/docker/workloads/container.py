@@ -11,6 +11,7 @@ from typing import Any, Self
 
 import msgspec
 
+from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.podman import is_podman
 from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
@@ -42,6 +43,7 @@ class ExitCause(StrEnum):
     STOPPED = auto()
     STOPPED_BY_US = auto()
     SCALED_TO_ZERO = auto()
+    REMOVED = auto()  # by a scale-down, which deletes it once it has exited
     INTERRUPTED = auto()  # the plane stopped it as one step of a restart, replacement or removal
     UNKNOWN = auto()
 
@@ -182,6 +184,12 @@ class Container(Record):
         """Its stop timeout in a deploy or rollback."""
         saves = self.has_volume and self.default_timeout and 0 < self.stop_timeout_s < SAVE_TIMEOUT_S
         return SAVE_TIMEOUT_S if saves else self.stop_timeout_s
+
+    @property
+    def scale_down_timeout_s(self) -> int:
+        """Its stop timeout in a scale-down."""
+        is_default = self.default_timeout and self.stop_timeout_s == STOP_TIMEOUT_S
+        return int(FINISH_S) if is_default else self.stop_timeout_s
 
     @property
     def restarts(self) -> bool:

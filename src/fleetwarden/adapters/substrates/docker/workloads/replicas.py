@@ -82,7 +82,8 @@ class Replica(Record):
     @property
     def parked(self) -> bool:
         """Whether the plane stopped it on purpose.  It then does not count as a replica."""
-        return self.cause in (ExitCause.STOPPED_BY_US, ExitCause.SCALED_TO_ZERO) and not self.container.alive
+        is_stopped = self.cause is ExitCause.STOPPED_BY_US and not self.container.alive
+        return is_stopped or self.cause is ExitCause.SCALED_TO_ZERO
 
     @property
     def held(self) -> bool:
@@ -223,6 +224,7 @@ def observe_containers(
         ready=ready,
         ready_in_rollout=max(0, ready - 1),
         existing=sum(replica.container.state in ("running", "restarting") for replica in replicas),
+        stopping=sum(replica.parked and replica.container.alive for replica in found),
         total=len(replicas),
         version=versions.pop() if len(versions) == 1 else "",
         instances=instances,
