@@ -35,6 +35,7 @@ from fleetwarden.app.auth.commands import CommandGate
 from fleetwarden.app.auth.identity import Caller
 from fleetwarden.app.auth.sessions import Sessions
 from fleetwarden.app.auth.sso.service import SingleSignOn
+from fleetwarden.app.autoscaling.busy import BusyReadings
 from fleetwarden.app.autoscaling.setup import Autoscaling, approval_validity_of, intent_limits
 from fleetwarden.app.cluster import cluster_peers_of, require_own_name, require_shardable
 from fleetwarden.app.config.last_valid import last_valid_copies
@@ -92,6 +93,7 @@ from fleetwarden.controllers.maintenance.expiry import Expiry
 from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
 from fleetwarden.controllers.maintenance.sealer import Sealer
 from fleetwarden.controllers.notifications import workload_events
+from fleetwarden.controllers.observation.busy import BusyMonitor
 from fleetwarden.controllers.observation.capture import PATIENCE_S, CaptureCollector
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
@@ -198,6 +200,8 @@ class Plane:
         sources = (*built.evidence, *watching, *served.values())
         evidence = partial(substrates.evidence_of, sources, None if self.by_hand else self.clock)
         self._capturing = CaptureCollector(evidence(), evidence(PATIENCE_S))
+        usage = {} if self.by_hand else built.usage  # measuring CPU takes real time
+        self._busy = BusyReadings(built.endpoints, lambda: self.autoscaling.sources, self._is_here, usage)
         self.sightings = ObservationCollector(
             self.store,
             [observer if self.by_hand else DeadlineObserver(self.clock, observer) for observer in watching],
@@ -205,6 +209,7 @@ class Plane:
             clock=self.clock,
             slow_s=settings.fleet_reconciler_interval,
             published=published_elsewhere(self.neighbours.host) if self.neighbours is not None else None,
+            busy=BusyMonitor(self._busy),
         )
         self.acting = frozenset(name for name, actuator in served.items() if not actuator.simulates)
         self._build_controllers()
@@ -847,6 +852,7 @@ class Plane:
             component.close(wait=ended)
         self.trends.close()
         self.sso.close()
+        self._busy.close()
         self._substrates.close()
         self.autoscaling.sources.close()
         if self.neighbours is not None:

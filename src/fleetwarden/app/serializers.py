@@ -274,6 +274,8 @@ def instance(row: ObservedInstance) -> core.Instance:
         "version": row.version,
         "started_at": rfc3339(row.started_at),
         "detail": in_full(as_observed(row.detail, row.output)) if row.output else row.detail,
+        "busy": row.busy,
+        "busy_problem": row.busy_problem or None,
     }
 
 

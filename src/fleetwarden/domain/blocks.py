@@ -49,6 +49,8 @@ class Cause(StrEnum):
     REGISTRY = auto()
     UNOBSERVED = auto()
     BUSY = auto()
+    WORK = auto()
+    WORK_OVERDUE = auto()
     STALE = auto()
     COOLDOWN = auto()
     COOLDOWN_UNKNOWN = auto()
@@ -153,6 +155,14 @@ CAUSES: Mapping[Cause, CauseInfo] = {
     Cause.REGISTRY: CauseInfo(condition="the registry is valid", verb=Verb.VALIDATE),
     Cause.UNOBSERVED: CauseInfo(condition="{service} can be observed", verb=Verb.DOCTOR),
     Cause.BUSY: CauseInfo(condition="{ref} can no longer take effect", needs_person=False),
+    Cause.WORK: CauseInfo(
+        condition="the replicas that it would stop are idle", disposition=Disposition.RETRY, needs_person=False
+    ),
+    Cause.WORK_OVERDUE: CauseInfo(
+        condition="the replicas that it would stop are idle, or an operator goes ahead",
+        disposition=Disposition.RETRY,
+        needs_person=False,  # its concern notifies
+    ),
     Cause.STALE: CauseInfo(condition="{service} is observed again", needs_person=False),
     Cause.COOLDOWN: CauseInfo(condition="the time is after {until}", needs_person=False),
     Cause.COOLDOWN_UNKNOWN: CauseInfo(condition="the store's clock passes the time of the last scaling"),

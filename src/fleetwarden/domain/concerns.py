@@ -37,6 +37,7 @@ class Topic(StrEnum):
     REPOSITORY_FAILS = auto()
     CONFIGURATION = auto()
     RESTORE = auto()
+    WORK_WAITS = auto()
 
 
 class Found(Code):
@@ -71,6 +72,8 @@ class Found(Code):
     SIGNALS_RETURNED = auto()
     REPLICAS_MISSING = auto()
     REPLICAS_PLACED = auto()
+    WAITS_FOR_WORK = auto()
+    WORK_CUT_OFF = auto()
     UPDATE_AVAILABLE = auto()
     UPDATE_HELD = auto()
     NOT_UPDATED = auto()
@@ -113,6 +116,7 @@ RULES: Mapping[Topic, Rule] = {
     Topic.SHORTFALL: Rule(NoticeKind.SHORTFALL, "autoscaler", Found.SHORTFALL_ENDED),
     Topic.NO_SIGNAL: Rule(NoticeKind.NO_SIGNAL, "autoscaler", Found.SIGNALS_RETURNED),
     Topic.NOT_PLACED: Rule(NoticeKind.NOT_PLACED, "autoscaler", Found.REPLICAS_PLACED),
+    Topic.WORK_WAITS: Rule(NoticeKind.ROLLOUT, "reconciler"),
     Topic.UPDATE_WAITS: Rule(NoticeKind.UPDATE, "follow"),
     Topic.UPDATE_PASSED_OVER: Rule(NoticeKind.UPDATE, "follow"),
     Topic.UNPROTECTED: Rule(NoticeKind.UPDATE, "follow"),

@@ -90,6 +90,7 @@ class Note(Code):
     JOB_LEFT_CONTAINER = auto()
     # Its data
     DATA_STAYS = auto()
+    WORK_NOT_AWAITED = auto()
     DATA_RESTORED = auto()
     NEWER_FILES_KEPT = auto()
     DATA_EQUALLED_SNAPSHOT = auto()

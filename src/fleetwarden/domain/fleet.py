@@ -21,6 +21,7 @@ from fleetwarden.domain.images import RunningImage
 from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.secret_values import has_named_secret
+from fleetwarden.domain.specs.busy import BusyBlock
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.domain.specs.scaling import ScalingBlock
@@ -276,6 +277,7 @@ class Service(Record):
     watch: WatchBlock | None = None  # overrides the default watch settings
     rollout: RolloutBlock = RolloutBlock()
     follow: FollowBlock | None = None
+    busy: BusyBlock | None = None
     invalid_labels: tuple[str, ...] = ()  # the problem of each
     unfollowed: Track | None = None  # the track that those keep it from following
     unit: UnitSpec | None = None  # its `unit:` block; derived records are in the fleet's catalogue
@@ -626,6 +628,8 @@ class ObservedService(Record, gc=False):
     protection: Protection | None = None  # of its data in a deploy, as far as its configuration shows, where known
     rollout_paused: bool = False  # its template has not reached all replicas, and will not until a person resumes it
     pull_error: str = ""  # the remedy and the cause, if its latest rollout fails only because an image cannot be pulled
+    busy_source: str = ""  # where the readings of its replicas' work come from; "" if it has none
+    no_choice: str = ""  # why the plane cannot choose the replicas of a scale-down, although its platform allows that
     lost_data_at: Micros | None = None  # it seems to have started then without its data, as `warning` explains
 
     @property

@@ -41,6 +41,7 @@ class Verb(StrEnum):
     ADOPT = auto()
     START_AS_BEFORE = auto()
     PIN_COUNT = auto()
+    SCALE = auto()
     DEPLOY = auto()
     ROLL_BACK_TO = auto()
     # To let an update go on
@@ -90,6 +91,7 @@ _COMMANDS: Mapping[Verb, str] = {
     Verb.ADOPT: "fleetwarden adopt {service}",
     Verb.START_AS_BEFORE: "fleetwarden start {service} --as-before",
     Verb.PIN_COUNT: "fleetwarden override set {service} --replicas {ref}",
+    Verb.SCALE: "fleetwarden scale {service} {ref} --reason …",
     Verb.DEPLOY: "fleetwarden deploy {service} {ref} --reason …",
     Verb.ROLL_BACK_TO: "fleetwarden rollback {service} {ref} --reason …",
     Verb.CHECK_UPDATES: "fleetwarden updates check",

@@ -7,10 +7,10 @@ fleet.yml imports every provider, so a provider imports its client library no ea
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol, runtime_checkable
+from typing import Never, Protocol, runtime_checkable
 
 from fleetwarden.domain.actions import OutboxRecord, Revision
-from fleetwarden.domain.errors import FleetError
+from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.reconciliation.recovery import Judgement
 from fleetwarden.domain.registry.labels import LabelRequests
@@ -143,15 +143,23 @@ class ReplicaUsageSource(Protocol):
         """Measure services for the console, without shortening the interval that `usage` averages over."""
 
 
+def _unsupported(*_: object) -> Never:
+    raise Retryable("its substrate does not support this reading")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicaEndpoint:
-    """How to read the metrics page of one ready replica. Both functions are called from other threads."""
+    """How to read the metrics page of one ready replica. Its functions are called from other threads."""
 
-    id: str  # for messages
+    id: str  # as observed
     run: str  # tells it from its replacements, whose counters begin anew
     ports: Callable[[], Sequence[int]]  # those that may serve the page, the likeliest first
     get: Callable[[int, str], bytes]  # the page at a port and path of this replica only; raises FleetError
     path: str = "/metrics"
+    # For the reading of its work in progress:
+    get_json: Callable[[int, str], bytes] = _unsupported  # like `get`
+    run_command: Callable[[Sequence[str], float], bytes] = _unsupported  # its output within that many seconds
+    has_process: Callable[[str, int], bool] = _unsupported  # given the host name and pid that a process reports
 
 
 @runtime_checkable
@@ -160,6 +168,14 @@ class EndpointSource(Protocol):
 
     def endpoints(self, services: Sequence[Service], /) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
         """Return each service's ready replicas, or the error that hides them. It is called every few seconds."""
+
+
+@runtime_checkable
+class ReplicaChooser(Protocol):
+    """Optional part of an `EndpointSource` whose platform may not let it choose the replicas of a scale-down."""
+
+    def why_no_choice(self, service: Service, /) -> str:
+        """Return the cause and its remedy, or "" if it can choose. Raises FleetError."""
 
 
 @runtime_checkable

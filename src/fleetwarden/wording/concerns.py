@@ -43,6 +43,10 @@ ENTRIES: Mapping[str, Entry] = {
         f"To end that, remove replicas from its manifest or Compose file, and run: {run(Verb.REASSERT)}",
     ),
     Found.DRIFT_DECIDED: Entry("the external change is {status}, and needs no decision now ({drift})"),
+    Found.WAITS_FOR_WORK: Entry("{service} is still busy, so {change} keeps waiting", "to go ahead now: {command}"),
+    Found.WORK_CUT_OFF: Entry(
+        "{service} was still busy after {minutes} minutes, so {change} goes ahead", "it cuts off the work of {replicas}"
+    ),
     # Scaling
     Found.KEPT_FROM_SCALING: Entry("{service} has not scaled up for {minutes} minutes", "{why}"),
     Found.TOO_FEW_REPLICAS: Entry(

@@ -94,6 +94,7 @@ ENTRIES: Mapping[str, Entry] = {
         "its job {job} has left a container with another image: before docker compose up, run docker compose rm {job}"
     ),
     Note.DATA_STAYS: Entry(DATA_STAYS),
+    Note.WORK_NOT_AWAITED: Entry("its wait reached the limit, so it has cut off the work of {replicas}"),
     Note.DATA_RESTORED: Entry(
         "it restored its data[ from the snapshot {source}], and set the newer files aside as the snapshot {aside}"
     ),

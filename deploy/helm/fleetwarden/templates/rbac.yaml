@@ -39,6 +39,8 @@ rules:
   {{- end }}
   # A failed pod blocks the rollback of a StatefulSet until it is deleted.
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
+  # A scale-down marks the idle pods with a deletion cost.
+  - {apiGroups: [""], resources: [pods], verbs: [patch]}
   # The repair of a pod that stays unready.
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   # The plane records its actions as Events, and incidents quote the warnings of a failing pod.

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from fleetwarden.adapters.signal_sources.batches import BatchedSource
+from fleetwarden.adapters.signal_sources.rq_workers import RqWorker
 from fleetwarden.domain.errors import NotFound, Retryable
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Definition, Lookup, NoSample, Pair, Reading, Sample, SampleFault
@@ -50,6 +51,12 @@ class DirectSource(BatchedSource[tuple[Micros, float | NotFound]]):
         super().close()
         if self._client is not None:
             self._client.close()
+
+    def rq_workers(self) -> Sequence[RqWorker]:
+        """Raises Retryable."""
+        if (read := getattr(self._client, "rq_workers", None)) is None:
+            raise Retryable(self._problem or f"{self.name} is not a Redis server")
+        return list(read())
 
     def _calls(
         self, definitions: Sequence[Definition], _validator: ResponseValidator | None

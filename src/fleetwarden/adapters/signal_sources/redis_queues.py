@@ -16,6 +16,7 @@ from redis.retry import Retry
 
 from fleetwarden.adapters.signal_sources.batches import QUERY_S
 from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
+from fleetwarden.adapters.signal_sources.rq_workers import RqWorker
 from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.signals.model import Lookup
 from fleetwarden.domain.signals.sources import SourceSpec
@@ -60,6 +61,21 @@ class RedisQueues:
                 return sum(_stream(client, name, lookup.within) for name in lookup.names)
             counters = {"list": _collections, "celery": _celery, "rq": _rq, "sidekiq": _sidekiq, "bullmq": _bullmq}
             return counters[lookup.form](client, lookup.names)
+        except (redis.RedisError, OSError, ValueError) as error:
+            raise failure(self._spec.name, error) from error
+
+    def rq_workers(self) -> list[RqWorker]:
+        """Return the workers of all queues, since a replica may serve others than its signal's. Raises Retryable."""
+        try:
+            client = self._connected()
+            [keys] = _at_once(client, [("SMEMBERS", "rq:workers")])
+            fields = ("hostname", "pid", "state", "current_job")
+            records = _at_once(client, [("HMGET", key, *fields) for key in keys])
+            return [
+                RqWorker(host.decode(), int(pid), has_job=state == b"busy" or bool(job))
+                for host, pid, state, job in records
+                if host and pid
+            ]
         except (redis.RedisError, OSError, ValueError) as error:
             raise failure(self._spec.name, error) from error
 

@@ -30,7 +30,7 @@ FRESH_S: Final = 15.0  # while its next request is under way, a replica's last p
 FORGOTTEN_S: Final = 900.0
 
 
-class _Target:
+class PageTarget:
     """One page of one run of a replica. `port` and `path` are the signal's, if it names them."""
 
     def __init__(self, port: int | None, path: str) -> None:
@@ -75,12 +75,12 @@ class ReplicaSignals:
         self._fleet, self._sources, self._now, self._monotonic = fleet, sources, now, monotonic
         self._lock = Lock()
         self._pool = QueryWorkers(REPLICAS, THREADS_MAX)
-        self._targets: dict[tuple[str, str, int | None, str], _Target] = {}
+        self._targets: dict[tuple[str, str, int | None, str], PageTarget] = {}
 
     def read(self, pairs: Mapping[Pair, Definition], *, within_s: float) -> dict[Pair, Reading]:
         """Request the pages that are due, wait for them up to `within_s`, and combine the latest ones."""
         endpoints, problems = self._endpoints({pair.service for pair in pairs})
-        now, targets = self._now(), dict[Pair, list[tuple[ReplicaEndpoint, _Target]]]()
+        now, targets = self._now(), dict[Pair, list[tuple[ReplicaEndpoint, PageTarget]]]()
         with self._lock:
             now_s = self._monotonic()
             self._targets = {key: each for key, each in self._targets.items() if now_s - each.wanted_s < FORGOTTEN_S}
@@ -118,23 +118,23 @@ class ReplicaSignals:
                         found[name] = result
         return found, problems
 
-    def _target(self, service: str, endpoint: ReplicaEndpoint, scrape: Scrape, now_s: float) -> _Target:
+    def _target(self, service: str, endpoint: ReplicaEndpoint, scrape: Scrape, now_s: float) -> PageTarget:
         key = service, endpoint.run, scrape.port, scrape.path
         if (target := self._targets.get(key)) is None:
-            target = self._targets[key] = _Target(scrape.port, scrape.path)
+            target = self._targets[key] = PageTarget(scrape.port, scrape.path)
         if not scrape.names <= target.names:  # its pages so far were parsed without these metrics
             target.names, target.history, target.read_s = target.names | scrape.names, PageHistory(), -math.inf
         target.wanted_s = now_s
         return target
 
-    def _request(self, target: _Target, endpoint: ReplicaEndpoint, now: Micros) -> Future[None] | None:
+    def _request(self, target: PageTarget, endpoint: ReplicaEndpoint, now: Micros) -> Future[None] | None:
         """Begin a request if one is due. Return it, unless the replica has just failed and so may hang again."""
         age_s = self._monotonic() - target.read_s
         if (target.request is None or target.request.done()) and age_s >= (RETRY_S if target.problem else REUSED_S):
             [target.request] = self._pool.ask([partial(self._scrape, target, endpoint, now)])
         return None if target.problem and age_s < FRESH_S else target.request
 
-    def _scrape(self, target: _Target, endpoint: ReplicaEndpoint, now: Micros) -> None:
+    def _scrape(self, target: PageTarget, endpoint: ReplicaEndpoint, now: Micros) -> None:
         names, page, problem = target.names, None, ""
         try:
             page = target.fetch(endpoint, names, self._monotonic)
@@ -146,7 +146,9 @@ class ReplicaSignals:
                 if page is not None:
                     target.history.add(page)
 
-    def _reading(self, pair: Pair, definition: Definition, found: Sequence[tuple[ReplicaEndpoint, _Target]]) -> Reading:
+    def _reading(
+        self, pair: Pair, definition: Definition, found: Sequence[tuple[ReplicaEndpoint, PageTarget]]
+    ) -> Reading:
         scrape, now_s = _scrape_of(definition), self._monotonic()
         values, times, problems = [], [], []
         for endpoint, target in found:

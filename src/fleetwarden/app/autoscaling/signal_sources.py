@@ -19,6 +19,7 @@ from fleetwarden.adapters.signal_sources.attestation import KeyedAuthenticator
 from fleetwarden.adapters.signal_sources.batches import BatchedSource, read_all
 from fleetwarden.adapters.signal_sources.direct import DirectSource
 from fleetwarden.adapters.signal_sources.prometheus import PrometheusSource
+from fleetwarden.adapters.signal_sources.rq_workers import RqWorker
 from fleetwarden.adapters.signal_sources.sequential import as_provider
 from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.adapters.signal_sources.wall_clock import WallClockProvider
@@ -127,6 +128,14 @@ class DefinedSignals:
         servers = [(self._source(document, name), definitions) for name, definitions in by_source.items()]
         results = read_all(servers, within_s=min(POLL_S_MAX, document.caps.timeout_s))
         return {pair: reading for found, _ in results for pair, reading in found.items()}
+
+    def rq_workers(self, name: str) -> Sequence[RqWorker]:
+        """Return the workers that RQ has recorded in this source. Raises Retryable."""
+        document = self._document()
+        source = self._source(document, name) if name in document.sources else None
+        if not isinstance(source, DirectSource):
+            raise Retryable(f"signals.yml has no Redis source {name}")
+        return source.rq_workers()
 
     def _read_replicas(self, pairs: Mapping[Pair, Definition], within_s: float) -> dict[Pair, Reading]:
         """A plane without such a signal does not even import the source."""

@@ -97,6 +97,8 @@ class Instance(TypedDict):
     version: str
     started_at: Time | None
     detail: str
+    busy: float | None
+    busy_problem: str | None
 
 
 class Decision(TypedDict):

@@ -32,6 +32,7 @@ from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.stalls import describe_data, stall_accepted
+from fleetwarden.domain.rollouts.work import WITHOUT_WAITING, waits_for_work
 from fleetwarden.domain.watches.watch import OnFail, WatchStatus, WatchVerdict
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -139,6 +140,9 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
         raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
     count = _EVERY_REPLICA if full else rollout.updated
     confirmed, wait = (*rollout.confirmed, *rollout.unconfirmed), rollout.wait if rollout.is_at_work else None
+    if waits_for_work(rollout) and rollout.wait is not None:
+        cutting = replace(rollout, promoted=count, paused_by="", confirmed=(*confirmed, WITHOUT_WAITING), wait=None)
+        return cutting, f"goes on, and no longer waits for the work of {rollout.wait.detail[0]} or of later replicas"
     promoted = replace(rollout, promoted=count, paused_by="", confirmed=confirmed, wait=wait)
     return promoted, "goes on without further pauses" if full else "goes on to its next step"
 

@@ -8,7 +8,9 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from fleetwarden.cli.terminal import Screen
+from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.releases.names import Names, named
+from fleetwarden.presentation.busy import work_of
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
@@ -128,6 +130,8 @@ def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:
     version = f", version {desired['version']}" if desired.get("version") else ""
     existing = f" Existing: {observed['existing']}, ready: {observed['ready']}." if observed else ""
     screen.line(f"Wanted: {desired['state']}, {count}{version} ({desired['source']}).{existing}", indent=2)
+    if work := [f"{show_replica(each['id'])} {words}" for each in body["instances"] if (words := work_of(each))]:
+        screen.line(f"Work in progress: {', '.join(work[:20])}.", indent=2)
 
 
 def _proposal(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:

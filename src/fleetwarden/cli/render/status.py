@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.releases.names import named, short
+from fleetwarden.presentation.busy import work_of
 from fleetwarden.presentation.labels import (
     TONES,
     acting_on,
@@ -155,7 +156,7 @@ def show_one(screen: Screen, item: core.Service) -> None:
             "–" if instance.get("port") is None else instance["port"],
             abbreviated(instance.get("version") or "–"),
             ago(instance["started_at"], now) if instance.get("started_at") else "–",
-            localised(str(instance.get("detail") or ""), now),
+            "; ".join(filter(None, (localised(str(instance.get("detail") or ""), now), work_of(instance)))),
         ]
         for instance in item.get("instances") or ()
     ]

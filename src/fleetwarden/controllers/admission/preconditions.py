@@ -17,6 +17,7 @@ from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.remedies import remedy_obstacle
 from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.update_holds import objection_to
+from fleetwarden.controllers.state.work_waits import work_block
 from fleetwarden.domain.actions import (
     ACTUATED_KINDS,
     ActionApproval,
@@ -44,6 +45,7 @@ from fleetwarden.domain.releases.restoring import cannot_restore
 from fleetwarden.domain.releases.rollback import obsolete
 from fleetwarden.domain.rollouts.coexistence import may_proceed
 from fleetwarden.domain.rollouts.reservations import reserving
+from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.intents import IntentRow
 
 
@@ -381,6 +383,20 @@ def policy_allows(context: PolicyContext, subject: Subject) -> Block | None:
     return msgspec.structs.replace(ruling.block, ref=next(pending, ""))
 
 
+def work_finished(context: PolicyContext, subject: Subject) -> Block | None:
+    """This comes after policy, so that an approval is requested while the service is still busy.
+
+    An approved rollout of our own waits between its steps instead. An intent without an approval gives way to a later
+    tick, which judges the load anew.
+    """
+    service, request, approval = _service(context, subject), subject.request, subject.approval
+    if service is None or (approval is not None and service.capabilities.stepped and is_rolling(request)):
+        return None
+    block = work_block(context.tx, request, service, approval)
+    gives_way = block is not None and subject.intent is not None and approval is None
+    return subject.blocked(Cause.NOT_NEEDED, block.reason) if block is not None and gives_way else block
+
+
 _S = Stage
 _ADMIT = _S.ADMIT | _S.ADMIT_EXTERNAL
 _INTENT = _S.DISPATCH | _S.START_INTENT
@@ -416,5 +432,6 @@ CHECKS: tuple[tuple[Check, Stage], ...] = (
     (cooldown_over, _S.PROPOSE | _INTENT),
     (contract_allows, _INTENT),
     (policy_allows, ~_S.PROPOSE),
+    (work_finished, _S.ADMIT | _DECIDED),
 )
 _BY_STAGE = {stage: tuple(check for check, stages in CHECKS if stage & stages) for stage in Stage}

@@ -7,6 +7,7 @@ one. Every unscaled service gets a reason, and one service's fault does not affe
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from threading import Lock
 
 import msgspec
@@ -15,6 +16,7 @@ import structlog
 from fleetwarden.controllers.autoscaler import thresholds
 from fleetwarden.controllers.autoscaler.demand_poller import Threshold
 from fleetwarden.controllers.autoscaler.fallbacks import Fallbacks
+from fleetwarden.controllers.autoscaler.idle_replicas import IdleReplicas
 from fleetwarden.controllers.autoscaler.inputs import OF_THE_SOURCE, Declared, TickInputs, collect_inputs
 from fleetwarden.controllers.autoscaler.intent_batch import WriteResult, WriteStatus
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
@@ -55,6 +57,7 @@ LIST_MAX = 1_000  # batch limit with a raised budget; commit 1 waits behind a ba
 CHUNKS_MAX = 16  # batches per tick, to bound the time spent when all services are blocked
 SIGNALS = "signals"
 RETRY_S = 1.0
+_STILL_SHRINKING = (Reason.SCALE_DOWN, Reason.BUSY, Reason.NO_NEWS, Reason.NOT_ASKED)
 _TRY_AGAIN = (WriteStatus.DEFERRED, WriteStatus.BUSY, WriteStatus.STALE)
 
 
@@ -91,7 +94,10 @@ class Autoscaler:
         self._declared = declared
         self._actions_max = actions_max
         self._max_age_s = max_age_s
-        self._movers = ProposalBuilder(store, acting, declared=declared, skew_s=skew_s, refusal=refusal)
+        self._idle = IdleReplicas(store, observations.busy)
+        self._movers = ProposalBuilder(
+            store, acting, declared=declared, skew_s=skew_s, refusal=refusal, idle=self._idle
+        )
         self._rows = StatusWriter(store)
         self._questions = PendingScaleApprovals(store, writer.patience)
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
@@ -154,6 +160,7 @@ class Autoscaler:
         self._writer.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
         if not len(self._table):
             self._health.no_signals()
+            self._idle.end_tick(lambda name: not covered_by(fence)(name))
             for alerts in (self._shortfalls, self._lost_signals):
                 alerts.resolve_all(fence)
             return self._keep(AutoscaleEvaluation(at=envelopes.whole.generated_at), fence)
@@ -189,6 +196,7 @@ class Autoscaler:
         self._missing.note(self._table, services, inputs.columns, observation.at, fence)
         self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
+        self._idle.end_tick(partial(self._may_shrink, verdicts, covered_by(fence)))
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
         self.sleeping = thresholds.at_zero(self._table, self._pairs, inputs.columns, verdicts)
         self.surges = thresholds.of_surges(self._table, self._pairs, inputs.columns, verdicts)
@@ -196,6 +204,11 @@ class Autoscaler:
         self._shortfalls.note(snapshot, inputs.columns, services, fence)
         self._lost_signals.note(snapshot, inputs, services, fence)
         return self._keep(self._report(snapshot, movers, fence), fence)
+
+    def _may_shrink(self, verdicts: Verdicts, covered: Callable[[str], bool], name: str) -> bool:
+        """Whether the load still calls for fewer replicas, as far as this plane knows."""
+        row = self._table.index.get(name)
+        return not covered(name) if row is None else verdicts.reason[row] in _STILL_SHRINKING
 
     def _retry_soon(self, snapshot: TickSnapshot) -> None:
         """Growth that this tick's budget or another action has held back does not wait for the interval either."""

@@ -8,6 +8,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 
 from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder
+from fleetwarden.controllers.autoscaler.idle_replicas import IdleReplicas
 from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal
 from fleetwarden.controllers.observation.collector import Observation
@@ -17,6 +18,7 @@ from fleetwarden.domain.autoscaling.parser import NATIVE, REPLICAS_MAX
 from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Verdicts
 from fleetwarden.domain.autoscaling.tracking.rates import next_increase_s, with_rates
 from fleetwarden.domain.autoscaling.tracking.reasons import Reason
+from fleetwarden.domain.busy import waits
 from fleetwarden.domain.contract.lifecycle import SignalSummaryRef
 from fleetwarden.domain.fleet import Mode, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, digest, seconds
@@ -58,7 +60,9 @@ class ProposalBuilder:
         declared: Declared = lambda _service, _signal: None,
         skew_s: float = 5.0,
         refusal: Refusal = lambda _request, _service: None,
+        idle: IdleReplicas,
     ) -> None:
+        self._idle = idle
         self._refusal = refusal
         self._store = store
         self._acting = acting
@@ -128,19 +132,12 @@ class ProposalBuilder:
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
-            if desired > current and (stopping := look.seen[name].stopping):
-                desired = verdicts.desired[row] = max(current, min(desired, _capacity(services[name]) - stopping))
-                if desired == current:
-                    _hold(verdicts, inputs, row, Reason.PREVENTED)
-                    inputs.skipped[row] = "replicas that are still stopping use up its quota or cost ceiling"
-                    continue
-            if desired < current:
-                desired = verdicts.desired[row] = self._lowest_allowed(
-                    services[name], look.seen[name], desired, current
-                )
-            if (blocked := self._blocked(services[name], look.seen[name], desired)) is not None:
+            desired, blocked = self._feasible(services[name], look.seen[name], current, desired)
+            verdicts.desired[row] = desired
+            if blocked is not None:
                 _hold(verdicts, inputs, row, blocked[0])
                 inputs.skipped[row] = blocked[1]
+                self.retry_after(waits.POLL_S if blocked[0] is Reason.BUSY and block.poll_s else None, look.at)
                 continue
             found[name] = ScaleCandidate(
                 service=services[name],
@@ -161,6 +158,19 @@ class ProposalBuilder:
             at = now + round(wait_s * SECOND)
             self.retry_at = min(at, self.retry_at or at)
 
+    def _feasible(
+        self, service: Service, seen: ObservedService, current: int, desired: int
+    ) -> tuple[int, tuple[Reason, str] | None]:
+        """Return how far towards `desired` the service can go now, and the reason if it cannot move at all."""
+        if desired < current:
+            desired = self._lowest_allowed(service, seen, desired, current)
+        elif seen.stopping and (desired := min(desired, _capacity(service) - seen.stopping)) <= current:
+            return current, (Reason.PREVENTED, "replicas that are still stopping use up its quota or cost ceiling")
+        if (blocked := self._blocked(service, seen, desired)) is not None or desired > current or not seen.busy_source:
+            return desired, blocked
+        desired, wait = self._idle.lowest_count(self._probe(service, desired), service, seen)
+        return desired, None if wait is None else (Reason.BUSY, wait.reason)
+
     def _lowest_allowed(self, service: Service, seen: ObservedService, desired: int, current: int) -> int:
         """Return how far towards `desired` the orchestrator lets the service shrink, as under a disruption budget.
 
@@ -178,7 +188,13 @@ class ProposalBuilder:
             return None
         if seen.rolling_out and not (service.capabilities.grows_in_rollout and count > seen.total):
             return Reason.SKIP_ROLLOUT, "its replicas are being replaced"
-        request = ActionRequest(
+        refusal = self._refusal(self._probe(service, count), service)
+        return None if refusal is None else (Reason.PREVENTED, refusal)
+
+    @staticmethod
+    def _probe(service: Service, count: int) -> ActionRequest:
+        """Return a request that only serves to find out whether a count could be set now."""
+        return ActionRequest(
             kind=Kind.SCALE,
             target=service.name,
             params={"replicas": count},
@@ -187,8 +203,6 @@ class ProposalBuilder:
             key="",
             dry_run=service.mode is Mode.DRY_RUN,
         )
-        refusal = self._refusal(request, service)
-        return None if refusal is None else (Reason.PREVENTED, refusal)
 
     def proposals(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
         """The proposals of these services, each on the revision that is the latest now."""

@@ -31,6 +31,7 @@ _MAY_GROW: Final = (
     Reason.WARMING,
     Reason.SKIP_ROLLOUT,
     Reason.PREVENTED,
+    Reason.BUSY,
     Reason.SKIP_UNOBSERVED,
 )
 

@@ -284,13 +284,19 @@ class Executor:
             fleet = self._effective_fleet([record])
         service = fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
+        plan = self._plan(record, service, actuator)
+        dependencies = {} if service is None else self._observe_dependencies(service, fleet.services)
+        observed = None if service is None else self._observations.look_at(service)
+        captured = self._capturing.before(record, service)
+        if service is not None and observed is not None:  # last, since work may begin at any moment
+            observed = self._observations.busy.before_action(record.request, service, observed)
         candidate = Candidate(
             record=record,
             service=service,
-            plan=self._plan(record, service, actuator),
-            dependencies={} if service is None else self._observe_dependencies(service, fleet.services),
-            observed=None if service is None else self._observations.look_at(service),
-            captured=self._capturing.before(record, service),
+            plan=plan,
+            dependencies=dependencies,
+            observed=observed,
+            captured=captured,
             inputs=PolicyInputs(self._configuration),  # the FREEZE file is looked for again right before the call
             sent=self._clock.monotonic(),
         )

@@ -34,6 +34,7 @@ from fleetwarden.controllers.state.overrides import may_pin, pin_override
 from fleetwarden.controllers.state.remedies import begin_remedy
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.controllers.state.watch_start import retry_follow_up
+from fleetwarden.controllers.state.work_waits import report_cut, waiting_since
 from fleetwarden.domain.actions import (
     ActionApproval,
     ActionRequest,
@@ -57,6 +58,7 @@ from fleetwarden.domain.releases.versions import SUPERSEDED
 from fleetwarden.domain.rollouts import steps
 from fleetwarden.domain.rollouts.coexistence import supersedes
 from fleetwarden.domain.rollouts.decisions import halted
+from fleetwarden.domain.rollouts.work import having_waited
 from fleetwarden.ports.stores import Tx
 
 
@@ -197,11 +199,14 @@ def _fence(
     application_turns.action_began(tx, started)
     if plan.stepped:
         rollout = steps.begun(request, returns=_returns(tx, request, candidate.service))
+        rollout = having_waited(rollout, waiting_since(tx, request))
         started = tx.outbox.roll(msgspec.structs.replace(started, rollout=rollout, idle=True))
     for implied, basis in ruling.implied:
         charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)
     if not record.note:  # otherwise it was fenced before, and its call did not begin
         pin_override(tx, request, candidate.service)
+        if not plan.stepped:  # a rollout notes what each of its steps cuts off
+            report_cut(tx, started, candidate.service, candidate.observed)
         if ruling.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, started)
     return Preflight(result=PreflightResult.RUNNING, record=started)

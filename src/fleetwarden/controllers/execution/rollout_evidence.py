@@ -13,6 +13,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.availability.allowance import allowance_s
 from fleetwarden.domain.availability.databases import all_dependencies, database_is_healthy
 from fleetwarden.domain.availability.outages import outage_among, restarted_at
+from fleetwarden.domain.busy import waits
 from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -24,6 +25,7 @@ from fleetwarden.domain.rollout_state import CheckState, Rollout
 from fleetwarden.domain.rollouts import relapses
 from fleetwarden.domain.rollouts.decisions import halted
 from fleetwarden.domain.rollouts.views import View
+from fleetwarden.domain.rollouts.work import Work, may_stop_more
 from fleetwarden.domain.signals.model import Pair, Reading, Sample
 from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.domain.watches import checks
@@ -42,6 +44,7 @@ class Evidence:
     judge: Callable[[Rollout], Rollout]  # applies the service's signal checks
     outage: str  # describes a dependency that is down, or ""
     database_in_doubt: bool  # a failing new copy blames its database, and no health check shows that to be wrong
+    work: Work
 
 
 class RolloutEvidence:
@@ -84,6 +87,21 @@ class RolloutEvidence:
             judge=self._judge(record, service, view, at, outage),
             outage=outage,
             database_in_doubt=record.request.kind == Kind.DEPLOY and self._blames_database(service, view, suspects),
+            work=self._work(record, service, view),  # last, since work may begin at any moment
+        )
+
+    def _work(self, record: OutboxRecord, service: Service, view: View) -> Work:
+        assert record.rollout is not None
+        seen = self._observations.last_of(service.name) if view.data and not record.rollout.stopped else None
+        if seen is not None and seen.stopping:
+            seen = self._observations.seen(service) or seen
+        is_due = may_stop_more(record.rollout) and waits.may_wait(record.request, service)
+        readings = self._observations.busy.read_now(service) if is_due else None
+        return Work(
+            amounts=None if readings is None else readings.amounts,
+            limit_s=waits.limit_s(service),
+            is_declared=service.busy is not None,
+            stopping=0 if seen is None else seen.stopping,
         )
 
     def _judge(

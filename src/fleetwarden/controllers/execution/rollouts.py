@@ -45,6 +45,7 @@ from fleetwarden.domain.rollouts.reservations import has_begun, occupying
 from fleetwarden.domain.rollouts.stalls import stall_of
 from fleetwarden.domain.rollouts.stranded import stranded_services
 from fleetwarden.domain.rollouts.views import Situation, View
+from fleetwarden.domain.rollouts.work import waits_for_work
 from fleetwarden.ports.actuation import STEP_S, ActuationCall, Stepper
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Store, Tx
@@ -192,7 +193,7 @@ class RolloutController:
                     continue
                 lingers = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
                 keeps_thread = (self._patient or lingers) and rollout.is_at_work and not self._closing
-                if not keeps_thread:
+                if not keeps_thread or waits_for_work(rollout):
                     return
                 self._clock.wait(Event(), POLL_S)
         except Fenced as error:
@@ -308,11 +309,11 @@ class RolloutController:
         halt_keeps_new_copy = rollout.stopped and application.is_one_way
         if is_newly_halted and turn.service.desired is DesiredState.RUNNING and not halt_keeps_new_copy:
             # The halt would stop a new copy that may be migrating data, so the halt waits until that start is over.
-            without_halt, step = steps.next_step(before_policy, turn.view, situation)
+            without_halt, step = steps.next_step(before_policy, turn.view, situation, turn.evidence.work)
             new_copy_is_starting = without_halt.replacement is not None and without_halt.replacement.protected
             if new_copy_is_starting and step is None:
                 return without_halt
-        decided, step = steps.next_step(rollout, turn.view, situation)
+        decided, step = steps.next_step(rollout, turn.view, situation, turn.evidence.work)
         return decided if step is None else settling.fenced(decided, step, tx.now())
 
     def _fence(self, turn: _Turn, fence: LeaseFence, tx: Tx) -> OutboxRecord | None:

@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from fleetwarden.controllers.observation.allowances import StartAllowances
+from fleetwarden.controllers.observation.busy import BusyMonitor
 from fleetwarden.controllers.observation.from_alerts import observed_from_events
 from fleetwarden.controllers.observation.recycling import without_recycling
 from fleetwarden.domain.actions import OutboxRecord
@@ -84,6 +85,7 @@ class ObservationCollector:
         clock: Clock | None = None,
         slow_s: float = SLOW_MIN_S,
         published: Callable[[Tx, Sequence[Service]], Mapping[str, ObservedService]] | None = None,
+        busy: BusyMonitor | None = None,
     ) -> None:
         self._store = store
         self._max_age: Micros = int(max_age_s * SECOND)
@@ -92,6 +94,7 @@ class ObservationCollector:
         self._slow_s = max(slow_s, SLOW_MIN_S)
         self.observers = tuple(observers)
         self.allowances = StartAllowances(store)
+        self.busy = busy or BusyMonitor()
         self.on_change: Callable[[], None] = lambda: None  # called after a service's condition has changed
         self._lock = Lock()
         self._last: dict[str, ObservedService] = {}
@@ -136,6 +139,7 @@ class ObservationCollector:
         seen |= self.allowances.applied(services, seen)
         rolling = {record.request.target: record for record in rollouts}
         seen |= {name: in_rollout(seen[name], record) for name, record in rolling.items() if name in seen}
+        seen |= self.busy.applied(services, seen)
         served = {substrate for observer in self.observers for substrate in observer.substrates}
         from_alerts = self._from_alerts(
             [service for service in services if service.name not in seen and service.substrate not in served], at

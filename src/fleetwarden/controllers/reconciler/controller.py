@@ -32,9 +32,11 @@ from fleetwarden.controllers.reconciler.starts import starts_for
 from fleetwarden.controllers.runtime.preview import preview_transaction
 from fleetwarden.controllers.runtime.reports import keep_report
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.work_waits import WorkWaits
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
 from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.blocks import ON_REQUEST_ONLY, Block, Cause
+from fleetwarden.domain.busy import waits
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.health import trouble
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
@@ -187,6 +189,7 @@ class Reconciler:
         self._drift = DriftDetector(store, hold_s=foreign_hold_s)
         self._releases = ReleaseDetector(store, window_s=watch_window_s)
         self._intents = intents or IntentDispatcher(store, configuration, gate)
+        self._work_waits = WorkWaits(store, Source.RECONCILER)
         self._verifier = IntentVerifier(store)
         self._condition = condition or Condition(store)
         self._after = ""  # round-robin cursor: the last service handled
@@ -327,6 +330,10 @@ class Reconciler:
         services = list(own.values())
         done = self._propose(services, scope, observation, unready, fence, most=self._actions_max - drained)
         self._approvals.review(configuration, observation, fence, only)
+        self._work_waits.update(
+            [(each.request, each.block) for each in done.answers if each.block and waits.is_wait(each.block)],
+            lambda name: name not in files.fleet.services or (name in done.statuses and not done.statuses[name].kind),
+        )
         self._record(done, whole=whole)
         self._observe_again(own if self._passes_are_rare else (), observation)
         return self._report(observation.at, services, done, drained, configuration, unready, envelopes)
@@ -461,6 +468,8 @@ class Reconciler:
                 )
         retry_at = {name: deferral.until for name, deferral in deferrals.items() if deferral.until}
         retry_at |= {dispatched.service: dispatched.until for dispatched in scaled if dispatched.until}
+        read_again_at = observation.at + round(waits.POLL_S * SECOND)
+        retry_at |= {name: read_again_at for name, status in statuses.items() if waits.is_wait(status.block)}
         return _Done(statuses, admissions, len(deferrals), scaled, retry_at)
 
     def _needs(

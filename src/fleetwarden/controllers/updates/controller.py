@@ -18,12 +18,14 @@ from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.state import consents, update_holds
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.image_verdicts import quarantined_digests
+from fleetwarden.controllers.state.work_waits import WorkWaits
 from fleetwarden.controllers.updates.concerns import close_all, report_repository, report_update
 from fleetwarden.controllers.updates.planner import UpdatePlanner
 from fleetwarden.controllers.updates.poller import RepositoryPoller
 from fleetwarden.controllers.updates.protection_report import ProtectionReport
 from fleetwarden.controllers.updates.reading import OfferReader
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, LeaseFence, Source
+from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.errors import NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
@@ -93,6 +95,8 @@ class UpdateController:
         self._first_host = first_host
         self._refused: dict[str, _Refusal] = {}  # by service
         self._protection = ProtectionReport(store)
+        self._work_waits = WorkWaits(store, Source.FOLLOW)
+        self._busy: dict[str, tuple[ActionRequest, Block]] = {}  # the waits for work that the last pass has found
         self._idle = False  # nothing follows a registry, and nothing is stored
 
     def run(self, fence: LeaseFence) -> int:
@@ -130,6 +134,7 @@ class UpdateController:
         repositories |= {each.name: each for each in polled}
         self._refused = {name: each for name, each in self._refused.items() if name in found}
 
+        self._busy = {}
         updates, requests = self._plan(found, repositories, before, requested_at)
         if requests:  # only a fresh observation of each service is evidence for its proposal
             chosen = {name: fleet.services[name] for each in requests for name in _parts(each, fleet)}
@@ -146,6 +151,8 @@ class UpdateController:
             for name, each in repositories.items()
             if name not in by_repository and (not names or now - each.checked_at > max(ABSENT_FOR, _longest(services)))
         ]
+        offered = {each.service for each in updates if each.available}
+        self._work_waits.update(list(self._busy.values()), lambda name: name not in offered)
         self._save(fence, updates, before, polled, unused)
         return len(requests)
 
@@ -208,8 +215,9 @@ class UpdateController:
     def _observed(
         self, services: Sequence[Service], now: Micros, requested_at: Micros
     ) -> Mapping[str, ObservedService]:
-        """Return a recent observation of each service, observing again if the last one is old or lacks the image."""
-        last = {each.name: seen for each in services if (seen := self._observations.last_of(each.name))}
+        """Return a recent observation of each service: a new one if the last is old, lacks the image or was busy."""
+        settled = (each for each in services if each.name not in self._busy)
+        last = {each.name: seen for each in settled if (seen := self._observations.last_of(each.name))}
         since = max(now - OBSERVED_WITHIN, requested_at - 5 * SECOND)
         stale = [each for each in services if each.name not in last or last[each.name].observed_at < since]
         stale += [
@@ -257,7 +265,7 @@ class UpdateController:
             reader = OfferReader(tx, context.configuration.fleet, requested_at, self._first_host)
             offers = reader.offers(_followers(found), repositories, before)
             planner = UpdatePlanner(
-                context, offers, self._deferrals, self._request, self._ids.new, unready, refused, recent
+                context, offers, self._deferrals, self._request, self._ids.new, unready, refused, recent, self._busy
             )
             return use(planner, list(reader.joining(offers)))
 

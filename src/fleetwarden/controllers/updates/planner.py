@@ -13,6 +13,7 @@ from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.state.update_holds import holds_by_service
 from fleetwarden.domain.actions import ActionRequest, Verdict
 from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.busy import waits
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.reconciliation.impact import with_note
 from fleetwarden.domain.reconciliation.planner import undecidable
@@ -46,6 +47,7 @@ class UpdatePlanner:
     unready: Callable[[str], str | None]
     refused: Mapping[str, tuple[UpdateState, str]]
     dependencies: Mapping[str, ObservedService]
+    work_waits: dict[str, tuple[ActionRequest, Block]]  # gets those that the plan finds, by service
 
     def plan(self, joining: Sequence[ApplicationUpdate]) -> tuple[list[Update], list[ActionRequest]]:
         """Return the state of each follower, and the requests to propose now."""
@@ -151,8 +153,10 @@ class UpdatePlanner:
         if deferral is not None and deferral.block is not None:
             return deferral.block
         subject, block = precheck(self.context, request)
-        if block is None:
+        if block is None or (waits.is_wait(block) and application.joins is not None):  # its rollout waits instead
             return Verdict.ALLOW
+        if waits.is_wait(block):
+            self.work_waits[member.name] = request, block
         asks = subject.ruling is not None and subject.ruling.verdict is Verdict.QUEUE_APPROVAL
         return Verdict.QUEUE_APPROVAL if asks and not (block.cause in TIMED and block.until) else block
 

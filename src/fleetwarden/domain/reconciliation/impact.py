@@ -10,6 +10,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ACTUATED_KINDS, IMPACT, ActionRequest, Kind, Revision
+from fleetwarden.domain.busy.readings import cut_notes
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, Service
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.protection.record import names_of
@@ -78,6 +79,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
         if not (observed.total or chosen):
             change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])
+    notes += cut_notes(request, observed)
     summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
     if copies:

@@ -23,6 +23,7 @@ from fleetwarden.domain.actions import (
 )
 from fleetwarden.domain.availability.allowance import EXCEEDED
 from fleetwarden.domain.availability.judgement import Availability, is_stopped_by_hand, judge
+from fleetwarden.domain.busy.readings import activity_fact
 from fleetwarden.domain.fleet import (
     DesiredState,
     Drift,
@@ -543,6 +544,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
         **({"unconfirmed": observed.unconfirmed} if observed.unconfirmed else {}),
         **({"template": observed.template} if observed.template else {}),
         **_protection_fact(observed),
+        **activity_fact(observed),
         **({"generation": observed.generation, "precondition": observed.precondition} if observed.precondition else {}),
         "instances": [
             {

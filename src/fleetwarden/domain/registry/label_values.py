@@ -9,7 +9,7 @@ from contextlib import suppress
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.parsing.nodes import Node
-from fleetwarden.domain.parsing.spellings import as_boolean, as_list, as_seconds
+from fleetwarden.domain.parsing.spellings import as_boolean, as_list, as_seconds, unquoted
 
 ParseYaml = Callable[[str, str], Node]  # from a text and its name; raises Misconfigured
 VALUE_MAX = 4_096
@@ -24,6 +24,8 @@ def label_value(label: str, text: str, parse: ParseYaml) -> JsonValue:
     if len(text) > VALUE_MAX or _may_have_aliases(text):
         raise ValueError(f"its value has YAML aliases or more than {VALUE_MAX} characters")
     key = label.rpartition(".")[2]
+    if label == "busy.value":  # YAML would take `#`, the length of a list, for a comment
+        return unquoted(text)
     try:
         node = parse(text, label)
     except Misconfigured as error:

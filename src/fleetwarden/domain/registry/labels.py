@@ -23,11 +23,11 @@ SCALE = "scale"  # with those two, what FLEET_AUTO can make automatic
 
 PROTECTED = "fleetwarden.protected"  # on a workload that the plane must never change
 SCALING = ("autoscale", "scaling")
-SETTINGS = ("follow", "health", *SCALING, "watch", "rollout", "quorum", "write_tag")
+SETTINGS = ("follow", "health", *SCALING, "watch", "rollout", "busy", "quorum", "write_tag")
 NOTES = "notes"  # the link to the release notes
 APPROVE = "approve"  # each update requires approval
 _PLAIN = (APPROVE, NOTES)  # labels that are no blocks of fleet.yml
-OF_SERVICE = ("follow", *SCALING, "watch", "rollout")  # the others are keys of the substrate block
+OF_SERVICE = ("follow", *SCALING, "watch", "rollout", "busy")  # the others are keys of the substrate block
 _SHORT_FORMS = {"follow": "track", "snapshot": "paths"}  # by block: the key that a plain value sets
 _LABEL = re.compile(r"fleetwarden[./](.+)")
 _OWN_ADDRESS = re.compile(r"https?://\{address\}(:\d+)?([/?].*)?")
@@ -91,6 +91,8 @@ def settings_from(
             problems["health"] = "a label cannot set a command: use http or tcp, or declare the service in fleet.yml"
         elif "http" in health and not _OWN_ADDRESS.fullmatch(str(health["http"])):
             problems["health"] = "a label can name no other host: write a URL such as http://{address}:8080/health"
+    if isinstance(busy := values.get("busy"), dict) and "command" in busy and not hooks:
+        problems["busy"] = "a label cannot set a command: use metric or http, or give its Docker selector hooks: true"
     if values.get("write_tag", False) is not False:
         problems["write_tag"] = "a label can only switch it off: write false, or set it in fleet.yml"
     if isinstance(watch := values.get("watch"), dict) and "http" in watch:

@@ -28,13 +28,15 @@ from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
+from fleetwarden.domain.specs.busy import read_busy
 from fleetwarden.domain.specs.follow import FollowBlock, is_off, read_follow
 from fleetwarden.domain.specs.rollout import RolloutBlock, check_steps, read_rollout
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.domain.specs.watch import read_watch
 
 OVERRIDABLE = ("replicas", "desired", "version", "scaling", "autoscale")
-DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, "unit", "match", "watch", "rollout", "follow")
+_BLOCKS = ("unit", "match", "watch", "rollout", "follow", "busy")
+DECLARED = ("name", "group", "owner", "mode", "depends_on", *OVERRIDABLE, *_BLOCKS)
 REGISTRY_ONLY = frozenset(DECLARED) - {"name", *OVERRIDABLE}
 _SCALING = frozenset({"scaling", line.KEY})
 VERSION_CHARACTERS_MAX = 512  # an image reference with its digest
@@ -155,8 +157,9 @@ def build_service(
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
     follow = _follow(findings, keys, capabilities)
     rollout: RolloutBlock | None = RolloutBlock()
+    own = capabilities if spec is None else spec.capabilities
+    busy = read_busy(findings, keys["busy"], runs_commands=own.stepped) if "busy" in keys else None
     if "rollout" in keys and not findings.problems:
-        own = capabilities if spec is None else spec.capabilities
         rollout = read_rollout(findings, keys["rollout"], stepped=own.stepped, adopts=own.adopts)
     if findings.problems or replicas is None or rollout is None:
         return None, ()
@@ -181,6 +184,7 @@ def build_service(
         watch=watch,
         rollout=rollout,
         follow=follow,
+        busy=busy,
         scaling=scaling,
         scaling_error=scaling_error,
         removed_scaling=None if keys.keys() & _SCALING else held,

@@ -5,6 +5,7 @@ This is the entry to the only rolling logic in the product. A rollout goes throu
     preparation    the backup, the snapshot (`snapshot_steps`) and the jobs (`jobs`), before the first replica
     replacement    one replica at a time
     pauses         what holds the next replica back
+    work           waits for the work in progress of the replica that is next
     relapses       replaced replicas that fail again
 
 The choice depends on what the substrate shows, so a step that was interrupted needs no replay: if it took effect, the
@@ -38,8 +39,10 @@ from fleetwarden.domain.rollouts.reservations import has_begun
 from fleetwarden.domain.rollouts.retention import expendable
 from fleetwarden.domain.rollouts.retries import paced
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in, pending_replicas
+from fleetwarden.domain.rollouts.work import Work, guarded, idle_first
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
+_NO_WORK = Work()
 STEP_LATENESS_S = 2.0  # how long after its deadline, or the death of its plane, a step may still take effect
 
 
@@ -73,14 +76,15 @@ def leaves_gap(rollout: Rollout) -> bool:
     return bool(rollout.stopped) or (old_is_leaving(rollout) and not rollout.has_started_new_copy)
 
 
-def next_step(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout, Step | None]:
+def next_step(rollout: Rollout, view: View, situation: Situation, work: Work = _NO_WORK) -> tuple[Rollout, Step | None]:
     """Return the rollout's new state and its next step. With neither a step nor a `wait`, it has finished."""
     if rollout.stopped or situation.application.stopped:  # nothing may keep the application from serving again
         situation = replace(situation, held="", unapproved="", outage="", unawaited_outage=situation.outage)
     viewed = data_states.as_viewed(_counted(rollout, view), view, situation)
     if view.data is not None:
         viewed = stops.as_viewed(viewed, view.data)
-    decision = _with_reservation(_decide(viewed, view, situation), view, situation)
+    decision = guarded(viewed, _decide(viewed, idle_first(view, work), situation), view, situation, work)
+    decision = _with_reservation(decision, view, situation)
     decision = _with_retention(decision, view, situation)
     if decision.step is None and decision.wait is None:  # only the cleanup after its jobs may be left
         decision = _job_cleanup(decision.rollout, view, situation)

@@ -24,7 +24,7 @@ from fleetwarden.domain.updates.trials import Trials
 
 CONCURRENT_MAX = 4  # updates that roll out at once, since many starts on one host would fail each other's checks
 TIMED = (Cause.WINDOW, Cause.LIMIT, Cause.RATE, Cause.BACKOFF)  # waited out, since an update is not urgent
-_PASSING = (*TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY, Cause.BREAKER)
+_PASSING = (*TIMED, Cause.BUSY, Cause.STALE, Cause.UNVERIFIED, Cause.DEPENDENCY, Cause.BREAKER, Cause.WORK)
 _REASONS = {Cause.WINDOW: "it is outside the maintenance window", Cause.LIMIT: "the blast radius is used up"}
 
 Holds = Mapping[str, Sequence[Hold]]  # by service
@@ -222,6 +222,8 @@ def _urgency(member: Candidate, application: ApplicationUpdate, offers: Offers) 
 
 def _blocked(update: Update, block: Block, urgency: str) -> Update:
     """Return the state behind a block: waiting if that ends by itself and the update is not urgent, and else held."""
+    if block.cause is Cause.WORK_OVERDUE:
+        return update.in_state(UpdateState.HELD, block.reason, verb=Verb.DEPLOY_UPDATE)
     if block.cause not in _PASSING:
         return replace(update.in_state(UpdateState.HELD, block.reason), verb=block.verb, command=block.command)
     reason = _REASONS.get(block.cause, block.reason)

@@ -216,8 +216,6 @@ class DockerFleetObserver:
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
             )
-            if finishing := sum(each.alive for each in endpoint.removed.get(spec.selector, ())):
-                observed = replace(observed, stopping=observed.stopping + finishing)
             observed = endpoint.ports.applied(service, observed, replicas)
             if observed.presence is Presence.STOPPED_BY_OTHER and endpoint.awaits_compose(replicas[0].container):
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
@@ -240,6 +238,7 @@ class DockerFleetObserver:
             observed = replace(observed, released_by="Docker Compose" if by_compose else "Docker")
             if spec.selector in watched:
                 observed = self._folders[endpoint].applied(spec.selector, observed)
+            observed = replace(observed, stopping=endpoint.finishing(spec.selector, replicas))
             yield _with_probes(endpoint, observed, replicas) if service.name in suspects else observed
 
     def _absence(

@@ -19,6 +19,7 @@ from concurrent.futures import Future
 from ipaddress import IPv4Network, ip_address
 from queue import SimpleQueue
 from threading import Lock, Thread
+from typing import IO
 from urllib.parse import SplitResult, urlsplit
 
 import psutil
@@ -102,7 +103,9 @@ def has_route(address: str, timeout_s: float) -> bool:
     return True
 
 
-def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str], timeout_s: float) -> ProbeResult:
+def command_probe(
+    argv: Sequence[str], cwd: str, environment: Mapping[str, str], timeout_s: float, output: IO[bytes] | None = None
+) -> ProbeResult:
     """Healthy if the command exits with 0 in time. It runs in its own session, which is killed afterwards."""
     try:
         process = subprocess.Popen(  # noqa: S603 - the registry declares the command
@@ -110,7 +113,7 @@ def command_probe(argv: Sequence[str], cwd: str, environment: Mapping[str, str],
             cwd=cwd,
             env=environment,
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
+            stdout=output or subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )

@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from fleetwarden.adapters.substrates.kubernetes import disruption, drain, events, field_owners, repair
+from fleetwarden.adapters.substrates.kubernetes import disruption, drain, events, field_owners, pod_choice, repair
 from fleetwarden.adapters.substrates.kubernetes.api import WRITE_TIMEOUT_S
 from fleetwarden.adapters.substrates.kubernetes.history import kept_template, template_patch, unrestored
 from fleetwarden.adapters.substrates.kubernetes.objects import (
@@ -150,8 +150,11 @@ class KubernetesActuator:
             if template is not image_only and not _names_only_template(request):
                 detail += ", and restored the rest of its pod template"
         self._check_deadline(call)
+        pods = pod_choice.mark(call, reader, workload, _count(request, call.service) or 0)
+        self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
+        detail += pod_choice.removed(call, reader, written, pods, self._clock) if pods else ""
         manager = ""
         if request.kind == Kind.ROLLBACK or request.source == Source.FOLLOW:
             manager, advice = self._return_template(reader, spec, written)

@@ -24,6 +24,8 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.signals.scrapes import is_page_path
 from fleetwarden.ports.substrates import ReplicaEndpoint
 
+HOST_NAME_MAX = 63
+
 
 def endpoints(clusters: Clusters, services: Sequence[Service]) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
     """A pod that has lost its readiness counts too, since overload can cause that."""
@@ -48,11 +50,14 @@ def endpoints(clusters: Clusters, services: Sequence[Service]) -> Mapping[str, S
 def _endpoint(api: Api, pod: Pod, *, is_inside: bool) -> ReplicaEndpoint:
     path = pod.metadata.annotations.metrics_path
     is_direct = is_inside and bool(pod.status.pod_ip)
+    get = partial(metrics_pages.get_page, pod.status.pod_ip) if is_direct else partial(_through_proxy, api, pod)
     return ReplicaEndpoint(
         id=pod.metadata.name,
         run=pod.metadata.uid,
         ports=partial(_ports, pod),
-        get=partial(metrics_pages.get_page, pod.status.pod_ip) if is_direct else partial(_through_proxy, api, pod),
+        get=get,
+        get_json=partial(get, form=metrics_pages.JSON),
+        has_process=lambda host, _pid: host == pod.metadata.name[:HOST_NAME_MAX].rstrip("-."),
         path=path if is_page_path(path) else "/metrics",
     )
 
@@ -68,11 +73,11 @@ def _ports(pod: Pod) -> Sequence[int]:
     return numbers or (() if pod.spec.host_network else metrics_pages.USUAL_PORTS)  # a node has other programs' ports
 
 
-def _through_proxy(api: Api, pod: Pod, port: int, path: str) -> bytes:
+def _through_proxy(api: Api, pod: Pod, port: int, path: str, form: metrics_pages.Form = metrics_pages.METRICS) -> bytes:
     url = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}:{port}/proxy{path}"
-    options = {"headers": metrics_pages.HEADERS, "timeout": metrics_pages.TIMEOUT_S}
+    options = {"headers": form.headers, "timeout": metrics_pages.TIMEOUT_S}
     with closing(api.request("GET", url, stream=True, **options)) as response:
         try:
-            return metrics_pages.read_page(response.headers.get("Content-Type", ""), response.iter_bytes())
+            return metrics_pages.read_page(response.headers.get("Content-Type", ""), response.iter_bytes(), form)
         except httpx2.HTTPError as error:
             raise Retryable(f"the page was cut off: {error}") from error

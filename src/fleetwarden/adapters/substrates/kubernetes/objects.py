@@ -18,6 +18,7 @@ from fleetwarden.domain.wall_time import from_wall
 
 FIELD_MANAGER = "fleetwarden"
 ACTION = "fleetwarden/action"  # annotation: the key of our last write; on the pod template, of our last restart
+DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 ZEROED = "fleetwarden/zeroed"  # annotation: "KIND PREVIOUS_COUNT KEY" of our write of 0 replicas
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"  # annotation of the pod template: of kubectl's last restart
 USED_VERSION = "fleetwarden/resource-version"  # annotation: the declared resource_version that a write has used up
@@ -70,6 +71,7 @@ class _Annotations(Fields):
     zeroed: str = msgspec.field(name=ZEROED, default="")
     used_version: str = msgspec.field(name=USED_VERSION, default="")
     argo_tracking_id: str = msgspec.field(name="argocd.argoproj.io/tracking-id", default="")
+    deletion_cost: str = msgspec.field(name=DELETION_COST, default="")
     metrics_port: str = msgspec.field(name="prometheus.io/port", default="")
     metrics_path: str = msgspec.field(name="prometheus.io/path", default="")
 

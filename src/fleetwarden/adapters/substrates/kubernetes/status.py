@@ -213,6 +213,7 @@ def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> 
         starting_since=_starting_since(pod),
         start_period_s=0 if pod.ready else max((each.start_period_s for each in pod.spec.containers), default=0),
         unchecked=not workload.spec.template.probed,
+        removal_rank=-pod.ordinal if pod.index[0] == STATEFUL_SET else None,
     )
 
 

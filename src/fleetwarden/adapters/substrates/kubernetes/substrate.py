@@ -11,6 +11,7 @@ from fleetwarden.adapters.substrates.kubernetes.history import kept_settings
 from fleetwarden.adapters.substrates.kubernetes.kubeconfig import require_client
 from fleetwarden.adapters.substrates.kubernetes.logs import PodLogs
 from fleetwarden.adapters.substrates.kubernetes.observer import KubernetesFleetObserver
+from fleetwarden.adapters.substrates.kubernetes.pod_choice import PodRights
 from fleetwarden.adapters.substrates.kubernetes.readers import Clusters
 from fleetwarden.adapters.substrates.kubernetes.spec import spec_of
 from fleetwarden.adapters.substrates.kubernetes.usage import measure
@@ -37,6 +38,7 @@ class KubernetesSubstrate:
         self.actuator = KubernetesActuator(
             context.clock, self._clusters, context.drain_provider, store_url=context.store_url
         )
+        self._rights = PodRights(self._clusters) if context.acting else None
         self.evidence = PodLogs(self._clusters)
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
@@ -64,6 +66,9 @@ class KubernetesSubstrate:
 
     def endpoints(self, services: Sequence[Service]) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
         return endpoints(self._clusters, services)
+
+    def why_no_choice(self, service: Service) -> str:
+        return "" if self._rights is None else self._rights.why_no_choice(service)
 
     def record_event(self, service: Service, event: WorkloadEvent) -> None:
         spec = spec_of(service)

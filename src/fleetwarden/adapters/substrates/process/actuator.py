@@ -13,8 +13,6 @@ from threading import Event, Lock
 import msgspec
 
 from fleetwarden.adapters.substrates.process.departures import Departures
-from fleetwarden.domain.busy.choice import stop_places
-from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.adapters.substrates.process.inventory import Inventory, SlotView
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.observer import ProcessObserver
@@ -30,11 +28,13 @@ from fleetwarden.adapters.substrates.process.timing import DEADLINE_MAX_S, LAUNC
 from fleetwarden.adapters.substrates.process.upstream import drain_s
 from fleetwarden.adapters.substrates.stepping import run_to_end
 from fleetwarden.domain.actions import ActionRequest, Kind, Outcome, Revision
+from fleetwarden.domain.busy.choice import stop_places
 from fleetwarden.domain.errors import FleetError, NotCalled, Refused
 from fleetwarden.domain.fleet import (
     ProcessSpec,
     Service,
 )
+from fleetwarden.domain.identifiers import SECOND, rfc3339
 from fleetwarden.domain.releases import revisions, versions
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.ports.actuation import ActuationCall
@@ -75,7 +75,12 @@ class ProcessActuator:
     in_process = True
 
     def __init__(
-        self, supervisor: Supervisor, launcher: Launcher, terminator: Terminator, observer: ProcessObserver, departures: Departures
+        self,
+        supervisor: Supervisor,
+        launcher: Launcher,
+        terminator: Terminator,
+        observer: ProcessObserver,
+        departures: Departures,
     ) -> None:
         self._departures = departures
         self._supervisor = supervisor
@@ -286,7 +291,7 @@ class ProcessActuator:
                 self._noting(job, partial(self._supervisor.slots.remove_emptied, name))
         elif wanted < previous:
             places = stop_places(job.call.observed)
-            in_order = sorted(reversed(counted), key=lambda slot: places.get(str(slot.index), 0))
+            in_order = sorted(counted, key=lambda slot: (places.get(str(slot.index), 0), -slot.index))
             self._take_away(job, in_order[: previous - wanted], SlotState.REMOVING, None if wanted else EmptiedBy.SCALE)
         return f"scaled {name} from {previous} to {wanted} replica{'' if wanted == 1 else 's'}"
 
@@ -419,7 +424,9 @@ class ProcessActuator:
         void = [
             slot.index
             for slot in job.inventory.slots
-            if slot.index not in started and not (slot.leader or slot.leftovers) and not (slot.counts and slot.this_boot)
+            if slot.index not in started
+            and not (slot.leader or slot.leftovers)
+            and not (slot.counts and slot.this_boot)
         ]
         self._noting(job, partial(files.remove, name, *void))
 

@@ -65,7 +65,9 @@ class Departures:
             elif self._supervisor.clock.now() >= record.kill_at:
                 log.warning("process killed after its grace period", service=service, index=slot.index)
                 self._terminator.signal(service, slot, SIGKILL, spare=False, main_only=False)
-            elif record.signals_children and slot.leader is None and (record.ended_by, slot.index) not in self._orphaned:
+            elif (
+                record.signals_children and slot.leader is None and (record.ended_by, slot.index) not in self._orphaned
+            ):
                 self._orphaned.add((record.ended_by, slot.index))
                 self._terminator.signal(service, slot, SIGTERM, spare=False, main_only=False)
         return bool(leaving)

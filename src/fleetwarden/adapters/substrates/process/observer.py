@@ -375,5 +375,7 @@ def _with_own_check(service: Service, spec: ProcessSpec, inventory: Inventory, s
 
 
 def _leftovers_of_no_slot(inventory: Inventory) -> str:
-    pids = [str(stat.pid) for slot in inventory.slots if not (slot.counts or slot.is_leaving) for stat in slot.leftovers]
+    pids = [
+        str(stat.pid) for slot in inventory.slots if not (slot.counts or slot.is_leaving) for stat in slot.leftovers
+    ]
     return f"left over, though its slot is gone: pid {', '.join(pids)}" if pids else ""

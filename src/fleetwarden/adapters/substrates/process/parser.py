@@ -11,10 +11,10 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.adapters.substrates.commands import Placeholders, read_command
 from fleetwarden.adapters.substrates.health.parser import PORT_MAX, read_health
 from fleetwarden.adapters.substrates.placeholders import KNOWN, escape, placeholders
+from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.domain.fleet import EnvFileSource, HealthKind, ProcessSpec, Upstream, VersionSpec
 from fleetwarden.domain.parsing.env_file import UNREAD_ENV_FILE
 from fleetwarden.domain.parsing.nodes import Findings, Node

@@ -24,12 +24,7 @@ class Prober:
             return ProbeResult(None, error.message)
 
     def _as_declared(self, service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> ProbeResult:
-        check = spec.health
-        values = placeholder_values(service, spec, index)
-        if record is not None and record.port is not None:  # use its actual port, even if the declared one changed
-            values["port"] = record.port
-        if record is not None and record.version:
-            values["version"] = record.version
+        check, values = spec.health, values_of(service, spec, index, record)
         match check.kind:
             case HealthKind.HTTP:
                 return probes.http_probe(fill(check.http, values), check.timeout_s)
@@ -41,5 +36,18 @@ class Prober:
             case _:
                 argv = [fill(word, values) for word in check.command]
                 environment = child_environment(self._environment, spec, values, None)
-                folder = fill(spec.cwd, values) if record is None or record.folder is None else record.folder[1]
-                return probes.command_probe(argv, folder, environment, check.timeout_s)
+                return probes.command_probe(argv, folder_of(spec, record, values), environment, check.timeout_s)
+
+
+def values_of(service: Service, spec: ProcessSpec, index: int, record: SlotRecord | None) -> dict[str, str | int]:
+    """Return the placeholders of an instance, with its actual port and version even if the declared ones changed."""
+    values = placeholder_values(service, spec, index)
+    if record is not None and record.port is not None:
+        values["port"] = record.port
+    if record is not None and record.version:
+        values["version"] = record.version
+    return values
+
+
+def folder_of(spec: ProcessSpec, record: SlotRecord | None, values: Mapping[str, str | int]) -> str:
+    return fill(spec.cwd, values) if record is None or record.folder is None else record.folder[1]

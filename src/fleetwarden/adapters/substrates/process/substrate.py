@@ -10,9 +10,9 @@ from pathlib import Path
 
 import msgspec
 
-from fleetwarden.adapters.substrates.process.departures import Departures
 from fleetwarden.adapters.substrates.process.actuator import ProcessActuator
 from fleetwarden.adapters.substrates.process.capture import ProcessEvidence
+from fleetwarden.adapters.substrates.process.departures import Departures
 from fleetwarden.adapters.substrates.process.endpoints import ProcessEndpoints
 from fleetwarden.adapters.substrates.process.launcher import Launcher
 from fleetwarden.adapters.substrates.process.logs import Logs
@@ -84,7 +84,7 @@ class ProcessSubstrate:
             on_leaving=self._departures.watch if acting else lambda _: None,
         )
         self.usage = ProcessUsage(self.supervisor, self.observer.starting).measure
-        self.endpoints = ProcessEndpoints(self.supervisor, self.observer.starting).endpoints
+        self.endpoints = ProcessEndpoints(self.supervisor, self.observer.starting, inherited).endpoints
         self._console_usage = ProcessUsage(self.supervisor, self.observer.starting)
         secrets = ProcessSecrets(public, SecretDigests(data / "secret-digests"))
         self.evidence = ProcessEvidence(self.supervisor, self.logs, secrets)

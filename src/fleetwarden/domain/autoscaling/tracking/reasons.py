@@ -35,8 +35,9 @@ class Reason(IntEnum):
     NO_NEWS = 26  # no new sample since the last tick
     AT_MAX = 27  # limited by the maximum
     AT_MIN = 28  # limited by the minimum
+    BUSY = 29  # a scale-down waits for work in progress
 
     @property
     def code(self) -> str:
         """The stable code in the API and metrics. Stops and overrides share `skip_override`; the message says which."""
-        return "skip_override" if self is Reason.SKIP_STOPPED else self.name.lower()
+        return {"SKIP_STOPPED": "skip_override", "BUSY": "waits_for_work"}.get(self.name, self.name.lower())

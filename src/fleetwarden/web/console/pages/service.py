@@ -11,6 +11,7 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.releases.names import short
 from fleetwarden.ports.stores import Page
+from fleetwarden.presentation.busy import work_of
 from fleetwarden.presentation.labels import act, state_of
 from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import Button, Card, preview_button
@@ -69,6 +70,7 @@ def overview(visit: Visit) -> Values:
         "hours": plane.strips.of(caller, [name])[name],
         "chart": _chart(visit, name, releases),
         "replicas": [(each, figures.get(each["id"])) for each in service["instances"][:REPLICAS_SHOWN]],
+        "work_of": work_of,
         "restarts_replicas": len(service["instances"]) > 1 and may_act(visit, service) and not service["open_action"],
         "usage_problem": usage_problem,
     }

@@ -9,16 +9,16 @@ from concurrent.futures import wait
 from itertools import count, islice
 from threading import Event
 
-from fleetwarden.domain.busy.choice import stop_places
-from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.adapters.substrates.docker.actions import guards, hooks, recreate
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_sources
 from fleetwarden.adapters.substrates.docker.workloads.container import Container, ExitCause
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.busy.choice import stop_places
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import InstanceStatus
+from fleetwarden.domain.identifiers import rfc3339
 
 LEAVE_AFTER_S = 2.0  # a scale-down waits this long for its containers, which then finish on their own
 

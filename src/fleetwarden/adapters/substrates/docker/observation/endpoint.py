@@ -8,7 +8,6 @@ from pathlib import Path
 from threading import Lock
 from typing import NamedTuple
 
-from fleetwarden.adapters.substrates.docker.workloads.departures import Departures
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
@@ -27,6 +26,7 @@ from fleetwarden.adapters.substrates.docker.revisions.served_templates import Se
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.adapters.substrates.docker.workloads import followers
 from fleetwarden.adapters.substrates.docker.workloads.container import UNFINISHED, Container, ExitCause
+from fleetwarden.adapters.substrates.docker.workloads.departures import Departures
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory, Listed, jobs_among
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
@@ -138,14 +138,21 @@ class Endpoint:
 
     def _without_removed(self, selector: str, containers: list[Container]) -> list[Container]:
         """A container that a scale-down has removed is no replica, even while it finishes its work."""
-        kept, removed = [], []
+        kept, removed = list[Container](), list[Container]()
         for container in containers:
             cause = self.departures.cause_of(container)
             (removed if cause is ExitCause.REMOVED else kept).append(container)
-            if cause is ExitCause.REMOVED or (cause is not None and container.alive and container.id not in self.stopping):
+            if cause is ExitCause.REMOVED or (
+                cause is not None and container.alive and container.id not in self.stopping
+            ):
                 self.departures.resume(container)
         self.removed[selector] = removed
         return kept
+
+    def finishing(self, selector: str, replicas: Sequence[Replica]) -> int:
+        """Count the containers that a scale-down has taken, and that still run."""
+        taken = (*self.removed.get(selector, ()), *(each.container for each in replicas if each.parked))
+        return sum(each.alive for each in taken)
 
     def _list(self, selectors: Collection[str], acting: set[str], *, observing: bool) -> Sequence[Listed]:
         """Return the engine's containers, by the cheapest read that is fresh enough for these workloads."""

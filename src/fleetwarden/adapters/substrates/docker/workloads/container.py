@@ -11,13 +11,13 @@ from typing import Any, Self
 
 import msgspec
 
-from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.podman import is_podman
 from fleetwarden.adapters.substrates.docker.workloads import configuration, start_lock
 from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.availability.allowance import names_database
 from fleetwarden.domain.availability.crash_loops import RUNS_JUDGED, EndedRun
+from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record

@@ -56,7 +56,9 @@ class Departures:
                 result.set_result(None)
 
         with self._lock:
-            self._state.update(container.id, own_run=container.started_at, own_cause=cause, own_key=key, own_at=deadline)
+            self._state.update(
+                container.id, own_run=container.started_at, own_cause=cause, own_key=key, own_at=deadline
+            )
             self._start(container, stop)
         return result
 

@@ -224,7 +224,6 @@ def observe_containers(
         ready=ready,
         ready_in_rollout=max(0, ready - 1),
         existing=sum(replica.container.state in ("running", "restarting") for replica in replicas),
-        stopping=sum(replica.parked and replica.container.alive for replica in found),
         total=len(replicas),
         version=versions.pop() if len(versions) == 1 else "",
         instances=instances,

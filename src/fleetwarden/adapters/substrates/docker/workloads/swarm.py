@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import dropwhile, takewhile
 
@@ -261,7 +262,9 @@ class SwarmService:
         return replace(replica, status=InstanceStatus.DOWN, incurable=True, detail=detail)
 
     def observe(self, service: Service, at: Micros, failing_since: Micros) -> ObservedService:
-        instances = tuple(self._with_crash_loop(self.instance(name), at) for name in self.slots)
+        ranks = self._removal_ranks()
+        found = (replace(self.instance(name), removal_rank=ranks[name]) for name in self.slots)
+        instances = tuple(self._with_crash_loop(each, at) for each in found)
         total = sum(not name.endswith(PREVIOUS) for name in self.slots) if self.replicas is None else self.replicas
         ready = sum(instance.status is InstanceStatus.UP for instance in instances)
         if ready:  # Swarm keeps replacing a failed task, and a forced update would only stop the ready ones too
@@ -306,6 +309,17 @@ class SwarmService:
             has_volume=any(is_data_mount(each) and not each.get("ReadOnly") for each in container.get("Mounts") or ()),
             needs_volume=names_database(environment_of(container)),
         )
+
+    def _removal_ranks(self) -> dict[str, int]:
+        """Swarm first removes tasks without a node, and then the last task of whichever node has the most.
+
+        Within a node, tasks that do not run come last, and otherwise those of the higher slots.
+        """
+        ranks, on_node = {}, Counter[str]()
+        for name, (task, *_) in sorted(self.slots.items(), key=lambda slot: not _serving(slot[1][0])):
+            on_node[node := task.get("NodeID", "")] += 1
+            ranks[name] = -on_node[node] if node else -len(self.slots) - 1
+        return ranks
 
     def _ready_in_update(self, ready: int) -> int:
         update = self.spec.get("UpdateConfig") or {}

@@ -1,0 +1,70 @@
+"""Wiring for the readings of work in progress."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from threading import Lock
+from typing import TYPE_CHECKING
+
+from fleetwarden.adapters.signal_sources.rq_workers import RqWorker
+from fleetwarden.app.autoscaling.signal_sources import DefinedSignals, SignalSources
+from fleetwarden.domain.busy.readings import Readings
+from fleetwarden.domain.busy.sources import source_of
+from fleetwarden.domain.errors import FleetError, Retryable
+from fleetwarden.domain.fleet import Service
+from fleetwarden.ports.substrates import EndpointSource, ReplicaUsageSource, UsageSource
+
+if TYPE_CHECKING:
+    from fleetwarden.adapters.signal_sources.busy import BusyReplicas
+
+CPU_WINDOW_S = 1.0
+
+
+class BusyReadings:
+    """A `BusyReader` for the services of this host. The plane of another host publishes its own readings."""
+
+    def __init__(
+        self,
+        substrates: Mapping[str, EndpointSource],
+        signals: Callable[[], SignalSources],
+        is_here: Callable[[Service], bool],
+        usage: Mapping[str, UsageSource],
+    ) -> None:
+        self._usage = usage
+        self._substrates, self._signals, self._is_here = substrates, signals, is_here
+        self._lock = Lock()
+        self._replicas: BusyReplicas | None = None
+
+    def read(self, services: Sequence[Service], *, fresh: bool) -> Mapping[str, Readings]:
+        """A plane without such a service does not even import the reader."""
+        own = (each for each in services if each.substrate in self._substrates and self._is_here(each))
+        wanted = [(each, source) for each in own if (source := source_of(each, self._signals().declared))]
+        if not wanted:
+            return {}
+        from fleetwarden.adapters.signal_sources.busy import BusyReplicas
+
+        with self._lock:
+            replicas = self._replicas = self._replicas or BusyReplicas(self._substrates, self._rq_workers)
+        return replicas.read(wanted, fresh=fresh)
+
+    def cpu_percent(self, service: Service) -> Mapping[str, float | None]:
+        if (source := self._usage.get(service.substrate)) is None:
+            return {}
+        try:
+            if isinstance(source, ReplicaUsageSource):  # its rate needs two measurements
+                source.replica_usage([service])
+                time.sleep(CPU_WINDOW_S)
+                found = source.replica_usage([service])
+            else:
+                found = source.usage([service])
+        except FleetError:
+            return {}
+        return {each.id: each.cpu_percent for usage in found.values() for each in usage.replicas}
+
+    def _rq_workers(self, source: str) -> Sequence[RqWorker]:
+        if not isinstance(provider := self._signals().provider, DefinedSignals):
+            raise Retryable("RQ's records are not read with a signal provider from Python; declare busy")
+        return provider.rq_workers(source)
+
+    def close(self) -> None:
+        if self._replicas is not None:
+            self._replicas.close()

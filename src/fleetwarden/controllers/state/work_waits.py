@@ -1,0 +1,121 @@
+"""The clock of each wait for work in progress. It is a concern, so that it outlasts the plane and is announced once."""
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from fleetwarden.controllers.state import concerns
+from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.domain.blocks import Block, Cause
+from fleetwarden.domain.busy import waits
+from fleetwarden.domain.busy.readings import FACT, cut_by
+from fleetwarden.domain.concerns import Concern, Found, Topic
+from fleetwarden.domain.fleet import ObservedService, Service
+from fleetwarden.domain.identifiers import Micros
+from fleetwarden.domain.next_steps import Verb
+from fleetwarden.domain.notices import Notice
+from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.ports.stores import Store, Tx
+
+_NEVER: Final = 2**53
+
+
+def waiting_since(tx: Tx, request: ActionRequest) -> Micros | None:
+    if FACT not in request.evidence.facts:
+        return None
+    stored = tx.concerns.get(Topic.WORK_WAITS, _name(request))
+    is_same = stored is not None and stored.is_open and stored.occurrence == _occurrence(request)
+    return stored.since if stored is not None and is_same else None
+
+
+def work_block(
+    tx: Tx, request: ActionRequest, service: Service, approval: ActionApproval | None = None
+) -> Block | None:
+    """Return the request's wait for work in progress, or None. An approved request waits from its last vote."""
+    if waits.awaited(request, service) is None:
+        return None
+    granted_at = approval.votes[-1].at if approval is not None and approval.votes else None
+    return waits.block_of(request, service, waiting_since(tx, request) or granted_at or tx.now(), tx.now())
+
+
+def report_cut(tx: Tx, record: OutboxRecord, service: Service, observed: ObservedService | None) -> None:
+    """Say what an action cuts off that begins because its wait has reached the limit."""
+    request = record.request
+    if observed is None or waits.awaited(request, service) is None:
+        return
+    reason = Found.WORK_CUT_OFF.of(
+        service=service.name,
+        minutes=round(waits.limit_s(service) / 60),
+        change=waits.noun_of(request),
+        replicas=cut_by(request, observed),
+    )
+    notice = Notice(
+        kind=NoticeKind.ROLLOUT,
+        reason=reason,
+        actor=request.asked_by,
+        subject=service.name,
+        severity="warning",
+        facts={"action": record.id},
+    )
+    tx.journal.notify(notice)
+
+
+class WorkWaits:
+    """Keeps the clocks of one controller. While none runs, a pass does not touch the store."""
+
+    def __init__(self, store: Store, source: Source) -> None:
+        self._store = store
+        self._source = source
+        self._may_have_any = True
+
+    def update(self, found: Iterable[tuple[ActionRequest, Block]], has_ended: Callable[[str], bool]) -> None:
+        """Record these waits, and end those of the services whose request `has_ended`. Raises StoreUnavailable.
+
+        A clock runs on while its request is tried, since the work may be back before the action begins.
+        """
+        current = {each.name: each for each in (_concern(request, block) for request, block in found)}
+        if not (current or self._may_have_any):
+            return
+        every = self._store.read(lambda tx: tx.concerns.open(Topic.WORK_WAITS))
+        stored = {each.name: each for each in every if each.actor == self._source}
+        changed = [each for name, each in current.items() if _state(each) != _state(stored.get(name))]
+        ended = [name for name, each in stored.items() if name not in current and has_ended(each.subject)]
+
+        def write(tx: Tx) -> None:
+            tx.lock_admission(exclusive=True)  # a full and a targeted pass may find the same
+            for concern in changed:
+                concerns.report(tx, concern)
+            for name in ended:
+                tx.concerns.forget(Topic.WORK_WAITS, name)
+
+        if changed or ended:
+            self._store.transact("work_waits", write)
+        self._may_have_any = bool(current or stored)
+
+
+def _name(request: ActionRequest) -> str:
+    return f"{request.target}:{request.source}"
+
+
+def _occurrence(request: ActionRequest) -> str:
+    """The clock begins anew once the service has changed, but not when another count or image is wanted."""
+    return f"{request.kind} {request.evidence.facts.get('total' if request.kind == Kind.SCALE else 'version')}"
+
+
+def _state(concern: Concern | None) -> object:
+    return concern and (concern.occurrence, concern.due_at)
+
+
+def _concern(request: ActionRequest, block: Block) -> Concern:
+    """An overdue update is announced as a held one."""
+    is_due = block.cause is Cause.WORK_OVERDUE and request.source != Source.FOLLOW
+    change, command = waits.noun_of(request), waits.way_ahead(request)
+    return Concern(
+        topic=Topic.WORK_WAITS,
+        name=_name(request),
+        subject=request.target,
+        reason=Found.WAITS_FOR_WORK.of(service=request.target, change=change, command=command),
+        occurrence=_occurrence(request),
+        due_at=0 if is_due else _NEVER,
+        verb=Verb.EXPLAIN,
+        actor=request.source,
+    )
