@@ -12,6 +12,7 @@ from tests.acceptance.cli.world import SETTINGS, eventually, world_in
 from tests.prometheus import free_port
 
 FINISHES = "trap 'while [ -e hold ]; do sleep 0.1; done; echo $0 >> finished; exit' TERM; while :; do sleep 0.1; done"
+FAST = "FLEET_AUTOSCALER=1\nFLEET_AUTOSCALER_INTERVAL=1\nDEPLOY_WATCH_WINDOW=2\nDEPLOY_WATCH_POLL=1\n"
 COMMAND = {"command": ["cat", "work-{index}"]}
 
 
@@ -19,7 +20,7 @@ class Fleet:
     def __init__(self, world):
         self.world = world
         self.service = {"name": "web", "version": "1", "process": {"command": ["sleep", "900"]}}
-        world.write(".env", f"{SETTINGS}FLEET_AUTOSCALER=1\nFLEET_AUTOSCALER_INTERVAL=0.5\nDEPLOY_WATCH_WINDOW=1\n")
+        world.write(".env", SETTINGS + FAST)
 
     def declare(self, **keys):
         self.service |= keys

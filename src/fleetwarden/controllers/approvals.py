@@ -46,7 +46,6 @@ from fleetwarden.domain.actions import (
     Vote,
 )
 from fleetwarden.domain.autoscaling.approval_validity import ApprovalValidity
-from fleetwarden.domain.busy import waits
 from fleetwarden.domain.errors import Conflict, Refused
 from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import rfc3339
@@ -406,7 +405,7 @@ class ApprovalService:
             if block is not None and block.final:
                 void_approval(tx, current, block.reason)
                 return Step.done(block.reason)
-            if ruling is None or ruling.verdict is Verdict.DENY or waits.is_wait(block):
+            if ruling is None or ruling.verdict is Verdict.DENY:
                 assert block is not None
                 return Step.later(RETRY_S, block.reason)
             request, ruling = _within_shown_effect(tx, subject, ruling)

@@ -36,7 +36,6 @@ from fleetwarden.domain.actions import (
     Verdict,
 )
 from fleetwarden.domain.blocks import Block, Cause
-from fleetwarden.domain.busy import waits
 from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
@@ -181,7 +180,7 @@ class Gate:
             return self._redelivered(tx, before, request)
         subject, block = precheck(context, request, declared)
         request, ruling = subject.request, subject.ruling
-        if ruling is None or waits.is_wait(block):
+        if ruling is None:
             assert block is not None
             result = AdmissionResult.STALE if block.cause is Cause.STALE else AdmissionResult.BUSY
             return Admission(request=request, answer=result, reason=block.reason, block=block)

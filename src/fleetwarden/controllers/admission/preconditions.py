@@ -392,9 +392,11 @@ def work_finished(context: PolicyContext, subject: Subject) -> Block | None:
     service, request, approval = _service(context, subject), subject.request, subject.approval
     if service is None or (approval is not None and service.capabilities.stepped and is_rolling(request)):
         return None
-    block = work_block(context.tx, request, service, approval)
-    gives_way = block is not None and subject.intent is not None and approval is None
-    return subject.blocked(Cause.NOT_NEEDED, block.reason) if block is not None and gives_way else block
+    if (block := work_block(context.tx, request, service, approval)) is None:
+        return None
+    subject.ruling = None  # nothing is decided while it waits
+    gives_way = subject.intent is not None and approval is None
+    return subject.blocked(Cause.NOT_NEEDED, block.reason) if gives_way else block
 
 
 _S = Stage

@@ -196,7 +196,7 @@ class Autoscaler:
         self._missing.note(self._table, services, inputs.columns, observation.at, fence)
         self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
-        self._idle.end_tick(partial(self._may_shrink, verdicts, covered_by(fence)))
+        self._note_waits(inputs, verdicts, fence)
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
         self.sleeping = thresholds.at_zero(self._table, self._pairs, inputs.columns, verdicts)
         self.surges = thresholds.of_surges(self._table, self._pairs, inputs.columns, verdicts)
@@ -204,6 +204,13 @@ class Autoscaler:
         self._shortfalls.note(snapshot, inputs.columns, services, fence)
         self._lost_signals.note(snapshot, inputs, services, fence)
         return self._keep(self._report(snapshot, movers, fence), fence)
+
+    def _note_waits(self, inputs: TickInputs, verdicts: Verdicts, fence: LeaseFence) -> None:
+        """A wait for work in progress also lasts through the ticks that have no new sample."""
+        self._idle.end_tick(partial(self._may_shrink, verdicts, covered_by(fence)))
+        for name, reason in self._idle.reasons.items():
+            if (row := self._table.index.get(name)) is not None and verdicts.reason[row] == Reason.NO_NEWS:
+                verdicts.reason[row], inputs.skipped[row] = Reason.BUSY, reason
 
     def _may_shrink(self, verdicts: Verdicts, covered: Callable[[str], bool], name: str) -> bool:
         """Whether the load still calls for fewer replicas, as far as this plane knows."""

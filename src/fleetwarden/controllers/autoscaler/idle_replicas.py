@@ -20,6 +20,7 @@ class IdleReplicas:
         self._monitor = monitor
         self._clocks = WorkWaits(store, Source.AUTOSCALER)
         self._waits: list[tuple[ActionRequest, Block]] = []  # of this tick
+        self.reasons: dict[str, str] = {}  # why each service kept all its replicas when its load was last judged
 
     def lowest_count(self, request: ActionRequest, service: Service, seen: ObservedService) -> tuple[int, Block | None]:
         """Return how far towards the request's count the service can shrink now, and the wait if not at all.
@@ -27,6 +28,7 @@ class IdleReplicas:
         The replicas above a lowered maximum do not wait, but the others still do.
         """
         assert service.scaling is not None
+        self.reasons.pop(service.name, None)
         wanted, seen = int(request.params["replicas"]), self._monitor.completed(service, seen)
         if seen.total > service.scaling.max:
             return max(wanted, service.scaling.max), None
@@ -35,10 +37,12 @@ class IdleReplicas:
         if block is None:
             return wanted, None
         self._waits.append((request, block))
-        idle = removable(seen)
+        if not (idle := removable(seen)):
+            self.reasons[service.name] = block.reason
         return seen.total - idle, None if idle else block
 
     def end_tick(self, may_shrink: Callable[[str], bool]) -> None:
         """Store the clocks. That of a service stops once its load no longer calls for fewer replicas."""
         found, self._waits = self._waits, []
+        self.reasons = {name: reason for name, reason in self.reasons.items() if may_shrink(name)}
         self._clocks.update(found, lambda name: not may_shrink(name))

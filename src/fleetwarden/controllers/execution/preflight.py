@@ -205,8 +205,7 @@ def _fence(
         charge(tx, implied, basis, f"{record.id} ({request.kind}) has that effect", action=record.seq)
     if not record.note:  # otherwise it was fenced before, and its call did not begin
         pin_override(tx, request, candidate.service)
-        if not plan.stepped:  # a rollout notes what each of its steps cuts off
-            report_cut(tx, started, candidate.service, candidate.observed)
+        report_cut(tx, started, candidate.service, candidate.observed)
         if ruling.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, started)
     return Preflight(result=PreflightResult.RUNNING, record=started)

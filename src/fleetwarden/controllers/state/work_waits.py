@@ -40,6 +40,8 @@ def work_block(
 def report_cut(tx: Tx, record: OutboxRecord, service: Service, observed: ObservedService | None) -> None:
     """Say what an action cuts off that begins because its wait has reached the limit."""
     request = record.request
+    if record.rollout is not None:  # it notes what each of its steps cuts off
+        return
     if observed is None or waits.awaited(request, service) is None:
         return
     reason = Found.WORK_CUT_OFF.of(
