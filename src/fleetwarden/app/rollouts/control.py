@@ -136,7 +136,7 @@ def _commanded(name: str, rollout: Rollout, command: str, why: str, person: str,
     if rollout.paused_by and not full:
         message = f"the rollout was paused by {rollout.paused_by}, not by a step"
         raise Conflict(message, code="not_paused", hint=f"fleetwarden rollout resume {name}")
-    if not (full or rollout.until or (rollout.needs_person and not rollout.replica)):
+    if not (full or rollout.until or waits_for_work(rollout) or (rollout.needs_person and not rollout.replica)):
         raise Conflict("the rollout is not in a step's pause", code="not_paused", hint="--full skips all later pauses")
     count = _EVERY_REPLICA if full else rollout.updated
     confirmed, wait = (*rollout.confirmed, *rollout.unconfirmed), rollout.wait if rollout.is_at_work else None

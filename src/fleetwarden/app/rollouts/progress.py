@@ -25,6 +25,7 @@ from fleetwarden.domain.releases.history import History, Origin, Release, Rollba
 from fleetwarden.domain.releases.rollback import as_observed
 from fleetwarden.domain.rollouts.report import failure_report
 from fleetwarden.domain.rollouts.steps import is_rolling
+from fleetwarden.domain.rollouts.work import waits_for_work
 from fleetwarden.domain.watches.watch import DeployWatch, OnFail, WatchStatus
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx
@@ -272,7 +273,7 @@ def _commands(found: _Found) -> list[str]:
     if found.state is RolloutState.FAILED:
         return []
     if found.record is not None and found.record.state is OutboxState.RUNNING and (rollout := found.record.rollout):
-        promote = ["promote"] if rollout.until or rollout.needs_person else []
+        promote = ["promote"] if rollout.until or rollout.needs_person or waits_for_work(rollout) else []
         return ["resume" if rollout.paused_by else "pause", *promote, "abort"] if found.abortable else []
     running = found.watch is not None and found.watch.status is WatchStatus.RUNNING
     return ["abort"] if running and found.watch is not None and found.watch.on_fail is OnFail.ROLLBACK else []

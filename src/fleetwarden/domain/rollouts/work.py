@@ -15,7 +15,7 @@ from fleetwarden.domain.failures import Note
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.rollout_state import Rollout, Stage, Verb
-from fleetwarden.domain.rollout_waits import Wait, WaitReason
+from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, noted, timed, wait_by
 from fleetwarden.domain.rollouts.views import Life, Replica, Situation, View, is_in
 
@@ -90,7 +90,7 @@ def _unless_busy(
     until = now - waited + round(work.limit_s * SECOND)
     if now < until or work.is_declared:
         reason = WaitReason.WORK if now < until else WaitReason.WORK_OVERDUE
-        return Decision(rollout=waiting, wait=Wait(reason=reason, detail=(describe(busy), rfc3339(until)), until=until))
+        return Decision(rollout=waiting, wait=wait_for(reason, describe(busy), rfc3339(until)))
     rollout = replace(decision.rollout, waiting_since=waiting.waiting_since)
     stops = decision.step is not None and (decision.step.verb is Verb.STOP or bool(rollout.stopped))
     return replace(
