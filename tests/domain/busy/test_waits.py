@@ -20,7 +20,7 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.parsing.nodes import Findings
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.registry.labels import settings_from
-from fleetwarden.domain.specs.busy import BusyBlock, JsonValueAt, read_busy
+from fleetwarden.domain.signals.busy_block import BusyBlock, JsonValueAt, read_busy
 
 DOWN, UNKNOWN = "down", None
 STEPPED, ON_PLATFORM = Service(name="web", spec=ProcessSpec(command=("x",))), Service(name="web")

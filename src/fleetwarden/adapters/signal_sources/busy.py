@@ -23,8 +23,8 @@ from fleetwarden.domain.busy.sources import BusySource
 from fleetwarden.domain.errors import FleetError, NotFound, Retryable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.parsing.dotted_paths import value_at
+from fleetwarden.domain.signals.busy_block import JsonValueAt
 from fleetwarden.domain.signals.model import Scrape
-from fleetwarden.domain.specs.busy import JsonValueAt
 from fleetwarden.ports.substrates import EndpointSource, ReplicaChooser, ReplicaEndpoint
 
 BRIEF_S: Final = 0.3

@@ -5,8 +5,8 @@ from collections.abc import Callable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.signals.builtin import MEASURED
+from fleetwarden.domain.signals.busy_block import JsonValueAt
 from fleetwarden.domain.signals.model import Definition, Scrape
-from fleetwarden.domain.specs.busy import JsonValueAt
 
 
 class BusySource(Record):

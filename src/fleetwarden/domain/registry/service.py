@@ -28,7 +28,7 @@ from fleetwarden.domain.parsing.values import close, quoted, text, whole, word
 from fleetwarden.domain.reconciliation.dependencies import read_depends_on
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.registry.substrates import ParseContext, SubstrateParser
-from fleetwarden.domain.specs.busy import read_busy
+from fleetwarden.domain.signals.busy_block import read_busy
 from fleetwarden.domain.specs.follow import FollowBlock, is_off, read_follow
 from fleetwarden.domain.specs.rollout import RolloutBlock, check_steps, read_rollout
 from fleetwarden.domain.specs.scaling import ScalingBlock
