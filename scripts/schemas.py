@@ -52,6 +52,7 @@ def fleet() -> Schema:
     service = block(
         **dict.fromkeys(("name", "group", "owner", "version"), TEXT),
         **dict.fromkeys(("docker", "kubernetes", "unit", "watch"), OBJECT),
+        busy={"type": ["object", "boolean"]},
         rollout=block(
             order=choice((START_FIRST, STOP_FIRST)),
             steps=listed({"type": ["integer", "string"]}),

@@ -12,7 +12,7 @@ from fleetwarden.domain.next_steps import Verb, command_of
 @pytest.mark.parametrize("verb", sorted(set(Verb) - {Verb.LIFT_FREEZE, Verb.REMOVE_FREEZE_FILE}))
 def test_the_cli_accepts_the_command(verb):
     typed = command_of(
-        verb, "web", kind="restart_service", ref="2" if verb is Verb.PIN_COUNT else "X-1", replica="web-1"
+        verb, "web", kind="restart_service", ref="2" if verb in (Verb.PIN_COUNT, Verb.SCALE) else "X-1", replica="web-1"
     )
     program, *words = shlex.split(typed.replace("--as …", "--as failed"))
     command = typer.main.get_command(application())

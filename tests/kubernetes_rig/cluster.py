@@ -148,6 +148,12 @@ class Namespace:
             self.apply(manifest["kind"], manifest["metadata"]["name"], **manifest)
         until(lambda: self.allowed("list") and self.allowed("patch") == ("mode=act" in settings))
 
+    def allow_proxy(self):
+        """A plane outside the cluster reaches its pods through the API server."""
+        self.apply("Role", "proxy", rules=[{"apiGroups": [""], "resources": ["pods/proxy"], "verbs": ["get"]}])
+        role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "proxy"}
+        self.apply("RoleBinding", "proxy", roleRef=role, subjects=[{"kind": "ServiceAccount", "name": "plane"}])
+
     def allowed(self, verb):
         attributes = {"verb": verb, "group": "apps", "resource": "deployments", "namespace": self.name}
         review = {"spec": {"user": f"system:serviceaccount:{self.name}:plane", "resourceAttributes": attributes}}

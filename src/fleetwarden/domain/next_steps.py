@@ -91,7 +91,7 @@ _COMMANDS: Mapping[Verb, str] = {
     Verb.ADOPT: "fleetwarden adopt {service}",
     Verb.START_AS_BEFORE: "fleetwarden start {service} --as-before",
     Verb.PIN_COUNT: "fleetwarden override set {service} --replicas {ref}",
-    Verb.SCALE: "fleetwarden scale {service} {ref} --reason …",
+    Verb.SCALE: "fleetwarden scale {service} {ref}",
     Verb.DEPLOY: "fleetwarden deploy {service} {ref} --reason …",
     Verb.ROLL_BACK_TO: "fleetwarden rollback {service} {ref} --reason …",
     Verb.CHECK_UPDATES: "fleetwarden updates check",

@@ -94,10 +94,7 @@ class Kubernetes(Site):
         workload, self._kube = self.workload, kube
         self.inside = cluster.SCRIPT, "run", kube.cluster.folder
         self.world.env["KUBECONFIG"] = str(kube.kubeconfig)
-        proxy = {"apiGroups": [""], "resources": ["pods/proxy"], "verbs": ["get"]}  # this plane is outside the cluster
-        kube.apply("Role", "proxy", rules=[proxy])
-        role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "proxy"}
-        kube.apply("RoleBinding", "proxy", roleRef=role, subjects=[{"kind": "ServiceAccount", "name": "plane"}])
+        kube.allow_proxy()
         mounts = {f"m{number}": path for number, path in enumerate(workload.mounts)}
         main = {"command": workload.command_on("0.0.0.0", workload.port)}
         main["env"] = [{"name": name, "value": value} for name, value in workload.env.items()]

@@ -11,6 +11,7 @@ from fleetwarden.controllers.autoscaler.evidence import EvidenceBuilder
 from fleetwarden.controllers.autoscaler.idle_replicas import IdleReplicas
 from fleetwarden.controllers.autoscaler.inputs import Declared, TickInputs
 from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal
+from fleetwarden.controllers.observation.busy import BusyMonitor
 from fleetwarden.controllers.observation.collector import Observation
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.autoscaling.cooldown import CooldownState, CooldownView, cooldown
@@ -60,9 +61,9 @@ class ProposalBuilder:
         declared: Declared = lambda _service, _signal: None,
         skew_s: float = 5.0,
         refusal: Refusal = lambda _request, _service: None,
-        idle: IdleReplicas,
+        idle: IdleReplicas | None = None,
     ) -> None:
-        self._idle = idle
+        self._idle = idle or IdleReplicas(store, BusyMonitor())
         self._refusal = refusal
         self._store = store
         self._acting = acting

@@ -28,7 +28,8 @@ def interrupt(bench, proxy, step, kind, service, **params):
         last, outcome = len(proxy.writes) + step, first.actuator.actuate(call)
         # A slow stop goes on in the background, and is judged by what the engine shows.
         unreached = PODMAN and len(proxy.writes) < last  # between two crashes, a container needs no stop there
-        assert unreached or outcome.unknown_outcome or any(part in proxy.writes[last - 1] for part in STOP)
+        removes = kind == Kind.SCALE and service.replicas < call.observed.total  # so does a removal
+        assert unreached or removes or outcome.unknown_outcome or any(part in proxy.writes[last - 1] for part in STOP)
     with closing(DockerBench(bench.folder, bench.rig)) as second:
         verdict, tried = second.judge(call).done, Counter()
 
@@ -116,7 +117,8 @@ def test_a_scale(bench, rig, proxy, volumes):
         assert_intact(rig, count)
     for step in (1, 2):  # stop, remove
         count = 4 - step
-        assert interrupt(bench, proxy, step, Kind.SCALE, bench.service(replicas=count), replicas=count) is (step == 2)
+        assert interrupt(bench, proxy, step, Kind.SCALE, bench.service(replicas=count), replicas=count) is True
+        eventually(lambda: len(rig.names()) == count)  # noqa: B023 - used at once
         assert_intact(rig, count)
     assert len(rig.volumes()) == len(volumes) + 3
 

@@ -101,5 +101,5 @@ class Departures:
                     return
                 if self._clock.now() >= self._state.history(container.id).own_at:
                     log.warning("container stopped after its grace period", container=container.name)
-                    self._stop(container, 1)
+                    self._stop(container, container.stop_timeout_s)  # the first stop may never have arrived
                 self._closed.wait(POLL_S)
