@@ -43,7 +43,7 @@ class Answers:
         command = [*site.inside, sys.executable, HERE / "clients.py", *site.addresses()]
         log = self._stack.enter_context(self._log.open("w"))
         self._clients = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, text=True, bufsize=1)
-        self._stack.callback(self._clients.wait)
+        self._stack.enter_context(self._clients)
         self._stack.callback(self._clients.kill)
 
     def send(self, seconds):
