@@ -6,9 +6,7 @@ import threading
 
 import pytest
 
-from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.ports.stores import Page
 from tests.acceptance.cli.test_console_updates import console, reject, request
 from tests.web.console.world import Console
 
@@ -23,6 +21,10 @@ AIM = """(draw) => {
     const button = buttons[Math.floor(draw * buttons.length)];
     const box = button?.getBoundingClientRect();
     return button && [box.left + box.width / 2, box.top + box.height / 2, button.value];
+}"""
+RECORD = """() => {
+    window.submitted = [];
+    document.addEventListener("submit", ({ submitter }) => submitted.push(submitter.value));
 }"""
 
 
@@ -45,21 +47,18 @@ def test_200_taps_act_only_on_what_was_shown(tmp_path):
     fleet.start(**{name: {} for name in names})
     colleague = threading.Thread(target=keep_changing, args=(fleet, names, ends))
     colleague.start()
-    draw, aimed = random.Random(2), []
+    draw, sent = random.Random(2), []
     try:
         with console(fleet, "/approvals", viewport={"width": 1280, "height": 1200}) as page:
-            while len(aimed) < TAPS:
-                x, y, meaning = page.wait_for_function(AIM, arg=draw.random()).json_value()
+            page.evaluate(RECORD)
+            for _ in range(TAPS):
+                x, y, meant = page.wait_for_function(AIM, arg=draw.random()).json_value()
                 page.wait_for_timeout(draw.uniform(100, 500))  # the finger is on its way
                 page.mouse.click(x, y)
-                aimed.append(meaning)
-        approvals = fleet.plane.store.read(lambda tx: tx.approvals.list(Page(limit=1000)))
+                sent += [(answer, meant) for answer in page.evaluate("submitted.splice(0)")]
     finally:
         ends.set()
         colleague.join()
         fleet.stop()
-    votes = {
-        f"{vote.decision} {each.id}" for each in approvals for vote in each.votes if vote.by != local_admin().person
-    }
-    assert votes - set(aimed) == set()
-    assert len(votes) > TAPS / 10
+    assert [(answer, meant) for answer, meant in sent if answer != meant] == []
+    assert len(sent) > TAPS / 10

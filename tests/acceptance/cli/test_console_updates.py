@@ -102,7 +102,7 @@ def test_a_button_whose_requests_have_changed_needs_a_second_press(fleet):
         expect(page.locator("#changed")).to_be_visible()
         assert len(fleet.pending()) == 11
         check_layout(page, "fleet-changed")
-        button.click(delay=800)
+        button.click(delay=1600)
         expect(page.locator("#flash")).to_contain_text("11 approved")
 
 

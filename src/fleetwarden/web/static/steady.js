@@ -2,11 +2,11 @@
 // - The items of a [data-list] keep their order and height. New ones go last; those that have ended stay, disabled.
 // - A [data-steady] element never shrinks, and a [data-keep] one never changes.
 // - If a new or changed button that acts lands where another control was, its first press only says so.
-// - So does a press just after an unchanged button has moved there, or after the person's own action has put one there.
+// - So does a press on a place that another button has just left, also as a result of the person's own action.
 // - The items that have ended go after a while. After a while without input, the others take their own heights again.
 const steadyPage = (() => {
   const SECOND_PRESS_MS = 700; // a double tap is one press
-  const AIM_MS = 1200; // a press this soon after a move was aimed at what was there before
+  const AIM_MS = 1500; // a press this soon after a move was aimed at what was there before
   const IDLE_MS = 20000;
   const ACTING = "form[method=post] button";
   const IN_USE = "[data-keep], [data-edited], input:focus, input:checked, select:focus, label:has(:checked)";
@@ -14,8 +14,8 @@ const steadyPage = (() => {
   const places = new Map(); // where each button that acts has been, and what it did
   const warnedAt = new WeakMap();
   const goneAt = new WeakMap();
-  const movedAt = new WeakMap();
-  let pressed; // the place of the button that has acted last
+  let vacated = []; // the places in the window that buttons have just left, each with what its button did
+  let pressed; // the place of the button that has acted last, which may have been in a dialog
   let touchedAt = Date.now();
 
   function meaning(control) {
@@ -34,6 +34,21 @@ const steadyPage = (() => {
 
   const key = (place) => [place.does, Math.round(place.left), Math.round(place.top)].join();
   const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+
+  const inWindow = (button) => ({ ...button.getBoundingClientRect().toJSON(), does: meaning(button) });
+  const buttonsOf = (live) => [...live.querySelectorAll(`${ACTING}:enabled`)].map(inWindow);
+
+  function noteVacated(before, live) {
+    const [at, kept] = [performance.now(), new Set(buttonsOf(live).map(key))];
+    vacated = vacated.filter((place) => at - place.at < AIM_MS);
+    vacated.push(...before.filter((place) => !kept.has(key(place))).map((place) => ({ ...place, at })));
+  }
+
+  function isAimedAtOther({ clientX, clientY, detail, timeStamp }, button) {
+    if (!detail) return false; // a key presses the button that has the focus, wherever that is
+    const point = { left: clientX, right: clientX, top: clientY, bottom: clientY };
+    return vacated.some((old) => timeStamp - old.at < AIM_MS && old.does !== meaning(button) && overlap(old, point));
+  }
 
   function relax() {
     for (const item of document.querySelectorAll("[data-list] > *, [data-steady]")) item.style.minHeight = "";
@@ -79,11 +94,10 @@ const steadyPage = (() => {
       const button = event.target.closest(ACTING);
       if (!button) return;
       if ("changed" in button.dataset && !warnedAt.has(button)) warnedAt.set(button, event.timeStamp);
-      const isUnnoticed =
-        event.timeStamp - warnedAt.get(button) < SECOND_PRESS_MS || event.timeStamp - movedAt.get(button) < AIM_MS;
+      const isUnnoticed = event.timeStamp - warnedAt.get(button) < SECOND_PRESS_MS || isAimedAtOther(event, button);
       document.getElementById("changed").hidden = !isUnnoticed;
       if (isUnnoticed) event.preventDefault();
-      else pressed = button.getBoundingClientRect();
+      else pressed = inWindow(button);
     },
     true,
   );
@@ -100,6 +114,7 @@ const steadyPage = (() => {
   function replace(live, fresh, keepTyped) {
     const isKept = (old) =>
       old.matches?.(`#plot, #log, #pause${keepTyped ? ", [data-edited], input:checked, #select-all" : ""}`);
+    const buttons = [...buttonsOf(live), ...(pressed ? [pressed] : [])];
     relax();
     places.clear();
     const own = {
@@ -107,12 +122,12 @@ const steadyPage = (() => {
       beforeAttributeUpdated: (name) => name !== "open",
     };
     Idiomorph.morph(live, fresh, { callbacks: own });
-    for (const button of pressed ? live.querySelectorAll(ACTING) : [])
-      if (overlap(pressed, button.getBoundingClientRect())) movedAt.set(button, performance.now());
+    noteVacated(buttons, live);
     pressed = null;
   }
 
   function merge(live, fresh) {
+    const buttons = buttonsOf(live);
     const isIdle = Date.now() - touchedAt > IDLE_MS;
     const steady = [...document.querySelectorAll("[data-list] > *, [data-steady]")];
     const heights = steady.map((item) => item.getBoundingClientRect().height);
@@ -124,21 +139,17 @@ const steadyPage = (() => {
     else keepOrder(fresh);
     Idiomorph.morph(live, fresh, { callbacks });
 
+    noteVacated(buttons, live);
     const after = measure(`#live ${ACTING}`); // a dialog lies over the page, and no update changes it
     const earlier = new Set([...places.values(), ...before]);
     const shift = scrollY - scrolled; // the browser scrolls to keep the visible content in place
     for (const place of earlier) Object.assign(place, { top: place.top + shift, bottom: place.bottom + shift });
-    const unchanged = new Set(before.map(key));
     for (const place of after) {
       const same = before.some((old) => old.control === place.control && old.does === place.does);
-      if (same && unchanged.has(key(place))) continue;
+      if (same) continue;
       if (![...earlier].some((old) => old.does !== place.does && overlap(old, place))) continue;
-      if (same) {
-        movedAt.set(place.control, performance.now());
-      } else {
-        warnedAt.delete(place.control);
-        place.control.dataset.changed = "";
-      }
+      warnedAt.delete(place.control);
+      place.control.dataset.changed = "";
     }
   }
 
