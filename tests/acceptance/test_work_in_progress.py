@@ -112,9 +112,6 @@ def test_the_autoscaler_takes_only_idle_replicas_and_says_what_it_waits_for(flee
     assert "fleetwarden scale web 0" in explained
     fleet.work(0, 1, 0)
     at_no_load(lambda: fleet.pids() == {"1": first["1"]})
-    assert "failed" not in {
-        each["state"] for each in fleet.world.ask("/intents")["items"] if "superseded" not in str(each)
-    }
     fleet.declare(scaling=scaling | {"max": 0})
     at_no_load(lambda: not fleet.pids())
 

@@ -21,12 +21,15 @@ import msgspec
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.app.autoscaling.busy import BusyReadings
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.controllers.admission import preconditions
 from fleetwarden.controllers.admission.preconditions import Stage
 from fleetwarden.domain.blocks import CAUSES, Cause
+from fleetwarden.domain.busy.readings import Readings
 from fleetwarden.domain.health import FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, moment
+from fleetwarden.domain.lifecycles import IntentState
 from fleetwarden.domain.next_steps import command_of
 from fleetwarden.store.repositories.autoscaling.cooldowns import StoredCooldowns
 from fleetwarden.testing import Answer, Delivery, FakeSubstrate
@@ -410,6 +413,23 @@ def restart_is_about_to_begin(fleet):
     return lambda: setattr(fleet, "passes", PASSES)
 
 
+def shrink_beside_unknown_work(fleet, wait_s):
+    """The fake substrate has no readings, so its replica never counts as idle."""
+    fleet.start()
+    fleet.services(replicas=0, busy={"metric": "jobs", "wait_s": wait_s})
+    return lambda: fleet.services(replicas=0, busy=False)
+
+
+@scenario(Cause.WORK, "scale", SHOWN)
+def replica_may_be_busy(fleet):
+    return shrink_beside_unknown_work(fleet, 3600)
+
+
+@scenario(Cause.WORK_OVERDUE, "scale", SHOWN)
+def replica_has_been_busy_for_too_long(fleet):
+    return shrink_beside_unknown_work(fleet, 1)
+
+
 @scenario(Cause.UNOBSERVED, reach=SHOWN)
 def service_cannot_be_observed(fleet):
     fleet.start()
@@ -634,6 +654,24 @@ def test_a_request_meets_the_cause_at_its_stage_and_the_remedy_unblocks(fleet, c
     met = {(stage, block.cause): block for stage, block in fleet.blocks}
     assert (SCENARIOS[cause].reach, cause) in met
     assert_remedy_unblocks(fleet, cause, met[SCENARIOS[cause].reach, cause].command, bring_about)
+
+
+def test_work_that_begins_before_the_fence_supersedes_a_scale_down_without_a_failure(fleet):
+    idle = Readings(source="busy", amounts={"0": 0})
+    busy_at_the_fence = {False: idle, True: Readings(source="busy", amounts={"0": 1})}
+    fleet.monkeypatch.setattr(BusyReadings, "read", lambda _, __, fresh: {"web": busy_at_the_fence[fresh]})
+    scaling = SCALING | {"min": 0, "scale_down_stabilization_samples": 1}
+    fleet.start(scaling=scaling, busy={"metric": "jobs", "wait_s": 5})
+    fleet.load(0)
+    fleet.run(20)
+    assert (Stage.START_INTENT, Cause.NOT_NEEDED) in {(stage, block.cause) for stage, block in fleet.blocks}
+    assert fleet.executed("scale") == 0
+    assert fleet.plane.store.read(lambda tx: tx.intents.get(1)).state is IntentState.SUPERSEDED
+    latest = fleet.plane.store.read(lambda tx: [tx.intents.get(seq).note for seq in (1, 5)])
+    assert ["has waited since" in note for note in latest] == [False, True]  # its clock runs all the same
+    busy_at_the_fence[True] = idle
+    fleet.run(20)
+    assert fleet.executed("scale") == 1
 
 
 def test_a_count_that_is_held_at_the_fence_shows_what_holds_it(fleet):

@@ -93,6 +93,7 @@ def test_every_reason_is_judged_or_says_why_it_is_not() -> None:
     assert {entry for entry in left if not entry.startswith("skip_")} == {
         "not_asked",
         "no_news",
+        "waits_for_work",
         "external",
         "prevented",
     }

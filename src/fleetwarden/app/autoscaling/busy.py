@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from fleetwarden.adapters.signal_sources.busy import BusyReplicas
 
 CPU_WINDOW_S = 1.0
+_UNSUPPORTED = Readings(source="busy", problem="its substrate cannot read its work: remove busy")
 
 
 class BusyReadings:
@@ -35,9 +36,15 @@ class BusyReadings:
         self._replicas: BusyReplicas | None = None
 
     def read(self, services: Sequence[Service], *, fresh: bool) -> Mapping[str, Readings]:
+        """A declared reading that the substrate cannot take is unknown, so that it still protects the work."""
+        own = [each for each in services if self._is_here(each)]
+        declared = (each for each in own if each.busy is not None and not each.busy.is_off)
+        unread = {each.name: _UNSUPPORTED for each in declared if each.substrate not in self._substrates}
+        return unread | self._read([each for each in own if each.substrate in self._substrates], fresh=fresh)
+
+    def _read(self, services: Sequence[Service], *, fresh: bool) -> dict[str, Readings]:
         """A plane without such a service does not even import the reader."""
-        own = (each for each in services if each.substrate in self._substrates and self._is_here(each))
-        wanted = [(each, source) for each in own if (source := source_of(each, self._signals().declared))]
+        wanted = [(each, source) for each in services if (source := source_of(each, self._signals().declared))]
         if not wanted:
             return {}
         from fleetwarden.adapters.signal_sources.busy import BusyReplicas

@@ -19,7 +19,7 @@ class IdleReplicas:
         self._store = store
         self._monitor = monitor
         self._clocks = WorkWaits(store, Source.AUTOSCALER)
-        self._waits: list[tuple[ActionRequest, Block]] = []  # of this tick
+        self._waits: list[tuple[ActionRequest, Block | None]] = []  # of this tick
         self.reasons: dict[str, str] = {}  # why each service kept all its replicas when its load was last judged
 
     def lowest_count(self, request: ActionRequest, service: Service, seen: ObservedService) -> tuple[int, Block | None]:
@@ -34,9 +34,9 @@ class IdleReplicas:
             return max(wanted, service.scaling.max), None
         request = with_evidence(replace(request, direction="down"), seen)
         block = self._store.read(lambda tx: work_block(tx, request, service))
+        self._waits.append((request, block))  # also without a block, since the fence may find the work back
         if block is None:
             return wanted, None
-        self._waits.append((request, block))
         if not (idle := removable(seen)):
             self.reasons[service.name] = block.reason
         return seen.total - idle, None if idle else block

@@ -21,7 +21,7 @@ class BusyMonitor:
         """Return the observations that have readings. A slow reading delays this only briefly."""
         if self._reader is None:
             return {}
-        candidates = [each for each in services if (each.busy or each.scaling) and each.spec and each.name in seen]
+        candidates = [each for each in services if (each.busy or (each.scaling and each.spec)) and each.name in seen]
         found = self._reader.read(candidates, fresh=False) if candidates else {}
         return {name: with_readings(seen[name], readings) for name, readings in found.items()}
 

@@ -34,7 +34,8 @@ def work_block(
     if waits.awaited(request, service) is None:
         return None
     granted_at = approval.votes[-1].at if approval is not None and approval.votes else None
-    return waits.block_of(request, service, waiting_since(tx, request) or granted_at or tx.now(), tx.now())
+    since = max(filter(None, (waiting_since(tx, request), granted_at)), default=tx.now())
+    return waits.block_of(request, service, since, tx.now())
 
 
 def report_cut(tx: Tx, record: OutboxRecord, service: Service, observed: ObservedService | None) -> None:
@@ -69,7 +70,7 @@ class WorkWaits:
         self._source = source
         self._may_have_any = True
 
-    def update(self, found: Iterable[tuple[ActionRequest, Block]], has_ended: Callable[[str], bool]) -> None:
+    def update(self, found: Iterable[tuple[ActionRequest, Block | None]], has_ended: Callable[[str], bool]) -> None:
         """Record these waits, and end those of the services whose request `has_ended`. Raises StoreUnavailable.
 
         A clock runs on while its request is tried, since the work may be back before the action begins.
@@ -107,9 +108,9 @@ def _state(concern: Concern | None) -> object:
     return concern and (concern.occurrence, concern.due_at)
 
 
-def _concern(request: ActionRequest, block: Block) -> Concern:
+def _concern(request: ActionRequest, block: Block | None) -> Concern:
     """An overdue update is announced as a held one."""
-    is_due = block.cause is Cause.WORK_OVERDUE and request.source != Source.FOLLOW
+    is_due = block is not None and block.cause is Cause.WORK_OVERDUE and request.source != Source.FOLLOW
     change, command = waits.noun_of(request), waits.way_ahead(request)
     return Concern(
         topic=Topic.WORK_WAITS,
