@@ -50,7 +50,7 @@ def test_replica_seconds_and_cut_work(workload, arm, kube, tmp_path_factory, fig
                 replica_seconds += len(site.running()) * (time.monotonic() - before)
         while site.workload.in_progress() and time.monotonic() - began < SECONDS + 10 * LENGTH_S:
             time.sleep(1)
-        pieces = site.workload.pieces(ARMS[arm])
+        pieces = site.workload.pieces()
     early, late = cut_off(pieces)
     row = {"Work": workload.__name__, "Autoscaler": arm, "Replica-seconds": replica_seconds, "Pieces": len(pieces)}
     figures(SECTION, row | {"Cut": len(early), "Cut, begun in the last second": len(late)})

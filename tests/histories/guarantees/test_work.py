@@ -1,5 +1,7 @@
 """Automatic actions wait for work in progress, keep the guarantees meanwhile, and tell of every wait that runs out."""
 
+import os
+import re
 from dataclasses import replace
 from unittest.mock import patch
 
@@ -10,6 +12,7 @@ from tests.histories.guarantees import work
 from tests.histories.guarantees.story import COMPOSE, PROCESS, SWARM, Event, Shape, Story
 from tests.histories.guarantees.work import BusyWorld, Episode
 from tests.histories.guarantees.world import Build
+from tests.web.console.world import User
 
 MEDIA = Shape("media", volume=True, released_by="follow", rollout=(("snapshot", ("/data",)),))
 pytestmark = pytest.mark.slow
@@ -47,6 +50,16 @@ def test_a_server_that_streams_is_updated_afterwards(platform, shape):
         assert texts(world).count("fleetwarden updates deploy media") == 1
         world.wait(200)
         assert builds(world, "media") == {2}
+
+
+def test_the_console_shows_the_busy_replica_and_what_a_restart_would_cut():
+    with BusyWorld(Story(COMPOSE, (Shape("web", 2),), ()), [Episode("web", 0, 400, "first")]) as world:
+        started(world).wait(20)
+        user = User(world.plane)
+        user.shows(user.http.post("/login", data={"token": os.environ["FLEET_TOKEN"]}))
+        assert re.search(r"shop-web-1 .*busy with 1.*shop-web-2 .*idle", user.open("/services/web"))
+        preview = user.open("/propose?kind=restart_service&target=web")
+        assert "does not wait for the work of shop-web-1 (1 in progress)" in preview
 
 
 def test_an_approved_update_waits_in_its_rollout_until_a_person_promotes_it():

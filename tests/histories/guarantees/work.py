@@ -107,6 +107,14 @@ class BusyWorld(SimulatedWorld):
             return ()
 
 
+class BusyHistory(History):
+    def _settle(self):
+        """Work ends like any other event, before the fleet has to settle."""
+        ends = [self.world.began_at + each.until + 30 for each in self.world.episodes]
+        self._wait(max(ends, default=0) - self.world.now())
+        super()._settle()
+
+
 def _limit_s(world, name):
     return IMPLIED_WAIT_S if world.story.shape(name).autoscaled else WAIT_S
 
@@ -146,7 +154,7 @@ def _time(text):
 def play(story, episodes):
     """Return the findings, the trace, and the world."""
     with BusyWorld(story, episodes) as world:
-        history = History(story, world.start())
+        history = BusyHistory(story, world.start())
         world.began_at = world.now()
         findings = [*history.play(), *_untold_waits(world), *_cut_work(world)]
         findings += [Finding("exception", "", each["exception"][-400:]) for each in world.logs if "exception" in each]

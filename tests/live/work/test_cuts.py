@@ -46,7 +46,7 @@ def begin(site, least, most):
 
 def judge(site, changes):
     eventually(lambda: not site.workload.in_progress())
-    pieces = site.workload.pieces(GRACE_S)
+    pieces = site.workload.pieces()
     early, late = cut_off(pieces)
     print(f"{changes}: of {len(pieces)} pieces of work, {len(early)} were cut, and {len(late)} that began later")
     assert len(pieces) > SCALE_DOWNS // 3
@@ -59,14 +59,14 @@ def test_scale_downs_cut_no_work(site):
     begin(site, 1, 3)
     downs, contested, count, progressed = 0, 0, 1, time.monotonic()
     with Load(site.workload, LENGTH_S, lambda _: 1.4):
-        while downs < SCALE_DOWNS:
+        while downs < SCALE_DOWNS and time.monotonic() - progressed < PATIENCE_S:
             time.sleep(0.5)
             before, count = count, len(site.running())
             if count < before:
                 downs, progressed = downs + 1, time.monotonic()
                 contested += site.workload.in_progress() > 0
-            assert time.monotonic() - progressed < PATIENCE_S, site.world.planes[0].text
     judge(site, f"{downs} scale-downs, {contested} of them beside work")
+    assert downs == SCALE_DOWNS, site.world.planes[0].text
     assert contested
 
 

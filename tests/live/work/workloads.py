@@ -50,12 +50,12 @@ class Answers:
         self._sent += 1
         self._clients.stdin.write(f"{seconds}\n")
 
-    def pieces(self, _grace_s):
+    def pieces(self):
         """llama.cpp cancels its answers at SIGTERM."""
         return [Piece(**json.loads(line)) for line in self._log.read_text().splitlines()]
 
     def in_progress(self):
-        return self._sent - len(self.pieces(0))
+        return self._sent - len(self.pieces())
 
 
 class Jobs:
@@ -79,20 +79,20 @@ class Jobs:
 
     def send(self, seconds):
         self._sent += 1
-        self._queue.enqueue("jobs.work", self._sent, seconds)
+        self._queue.enqueue("jobs.work", self._sent, seconds, job_id=f"job{self._sent}")
+        for entry in self._redis.zrange("rq:wip:default", 0, -1):  # RQ counts a job that was cut for minutes
+            alive = self._redis.hget(f"work:{entry.decode().partition(':')[0].removeprefix('job')}", "alive")
+            if alive and time.time() - float(alive) > 3:
+                self._redis.zrem("rq:wip:default", entry)
 
     def _records(self):
         return [record for number in range(self._sent) if (record := self._redis.hgetall(f"work:{number + 1}"))]
 
-    def pieces(self, grace_s):
-        """A job that is cut runs until the end of its worker's grace period."""
-        return [
-            Piece(float(each[b"began"]), float(each[b"stopped"]) - grace_s, b"finished" in each)
-            for each in self._records()
-        ]
+    def pieces(self):
+        return [Piece(float(each[b"began"]), float(each[b"stopped"]), b"finished" in each) for each in self._records()]
 
     def in_progress(self):
-        running = (b"finished" not in each and time.time() - float(each[b"stopped"]) < 3 for each in self._records())
+        running = (b"finished" not in each and time.time() - float(each[b"alive"]) < 3 for each in self._records())
         return len(self._queue) + sum(running)
 
 

@@ -11,7 +11,6 @@ from fleetwarden.domain.busy.readings import FACT, cut_by
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx
@@ -119,6 +118,5 @@ def _concern(request: ActionRequest, block: Block | None) -> Concern:
         reason=Found.WAITS_FOR_WORK.of(service=request.target, change=change, command=command),
         occurrence=_occurrence(request),
         due_at=0 if is_due else _NEVER,
-        verb=Verb.EXPLAIN,
         actor=request.source,
     )
