@@ -62,6 +62,7 @@ def overview(visit: Visit) -> Values:
         "notes": _notes(service, quarantined, is_explained=bool(needs or running)),
         "next_update": declared and plane.components.protection.of(declared, fresh=False),
         "versions": versions,
+        "scaling": declared and declared.scaling,
         "other_copies": [
             (each, [*copies.download_button(visit, name, each), *copies.restore_button(visit, service, each)])
             for each in snapshots
