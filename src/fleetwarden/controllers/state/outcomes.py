@@ -53,8 +53,8 @@ def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
         service=history.service,
         release=failed,
         version=short(failed.name, names.get(history.service, {})) or "a release",
-        runs={
-            name: short((own.current or part).name, names.get(name, {})) or "another revision"
+        runs={  # a release counts as running from the beginning of its rollout, before it has replaced anything
+            name: short((own.released or own.current or part).name, names.get(name, {})) or "another revision"
             for name, (own, part) in parts.items()
         },
         runs_earlier=current.is_rollback or first_run < failed.number,
