@@ -18,7 +18,9 @@ class Verb(StrEnum):
     """
 
     PREPARE = auto()  # begin to fetch what the revision needs, such as its image
+    EXAMINE = auto()  # begin to find out what has to be known before anything stops; this changes nothing
     BACK_UP = auto()  # create the backup's run, or start it
+    STAND_BY = auto()  # start the helpers that work while the replicas are down; they wait until they are needed
     STOP_ALL = auto()  # stop every replica that is not replaced yet
     STOP_DATABASES = auto()  # stop the application's own database servers, once all its members have stopped
     START_DATABASES = auto()
@@ -40,7 +42,7 @@ class Verb(StrEnum):
 
 
 SNAPSHOT_VERBS = frozenset(
-    {Verb.STOP_ALL, Verb.STOP_DATABASES, Verb.RUN_TASK, Verb.TIDY, Verb.START_DATABASES, Verb.START_ALL}
+    {Verb.STAND_BY, Verb.STOP_ALL, Verb.STOP_DATABASES, Verb.RUN_TASK, Verb.TIDY, Verb.START_DATABASES, Verb.START_ALL}
 )
 
 
@@ -58,6 +60,7 @@ class Stage(IntEnum):
     PULL = 0
     BACKUP = 10
     CHECK = 15
+    READY = 17  # do now whatever would otherwise lengthen the downtime
     STOP = 20
     COPY = 30  # or restore, in a rollback
     JOBS = 40
@@ -80,6 +83,7 @@ class Step(Record):
     verb: Verb
     new: bool = False  # a DRAIN, STOP, SWEEP or KILL is for the new copy instead of the old one
     job: str = ""  # the name of the job or task
+    replica: str = ""  # of a CREATE that precedes the stop for a snapshot
     expendable: tuple[str, ...] = ()  # the ids of the snapshots that a check or a TIDY may remove, the oldest first
 
     @property
@@ -134,6 +138,7 @@ class Replacement(Record):
     done_at: Mapping[str, Micros] = {}  # when each of its steps was done, by the step's name
     unreachable: bool = False  # no health check reached the new copy when it was last judged
     protected: bool = False  # the new copy is within its start allowance: it may be migrating data
+    responds: bool = False  # the new copy passes its health check or listens, although it has yet to prove stable
 
 
 class Failed(StrEnum):
@@ -193,6 +198,7 @@ class Rollout(Record):
     # Its steps
     step: Step | None = None  # fenced, and not settled yet
     steps: int = 0  # how many were fenced
+    examinations: int = 0  # how many of those were EXAMINE
     unanswered: int = 0  # consecutive steps with an unknown outcome
     rejection: Rejection | None = None  # of its last step, which is retried
     begun_at: Mapping[Verb, Micros] = {}  # when its backup, job, task, new copy, or stop or start of all last began
@@ -277,9 +283,28 @@ class Rollout(Record):
         return JobProgress.STARTED in self.jobs.values()
 
     @property
+    def has_acted(self) -> bool:
+        """Whether the rollout has taken a step other than an examination."""
+        return self.steps > self.examinations
+
+    @property
+    def is_changing_replicas(self) -> bool:
+        """Whether it is replacing a replica, has replicas stopped for a snapshot, or has got ready for that stop."""
+        is_ready = Verb.CREATE in self.begun_at and not self.stopped_at
+        return bool(self.replica or self.stopped) or is_ready
+
+    @property
     def is_at_work(self) -> bool:
         """Whether the rollout is replacing a replica, runs a job, or has replicas stopped for a snapshot."""
         return bool(self.replica or self.stopped) or self.runs_job
+
+    @property
+    def responds_again(self) -> bool:
+        """Whether each replica that it has stopped for a snapshot has a new copy that responds."""
+        responding = {name for name, identity in self.replaced.items() if identity}
+        if self.replacement is not None and self.replacement.responds:
+            responding.add(self.replica)
+        return self.halt is None and bool(self.stopped) and responding.issuperset(self.stopped)
 
     @property
     def keeps_writes(self) -> bool:

@@ -5,7 +5,7 @@ NotCalled. It never decides whether to act, retries or touches another target. W
 reports an unknown outcome.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Protocol
 
 import msgspec
@@ -22,6 +22,7 @@ class ActuationCall(msgspec.Struct, frozen=True, kw_only=True):
     """Arguments of one actuator call. `observed` is the observation taken just before commit 1.
 
     `deadline` is on the clock port's monotonic scale. The actuator starts no new side effect at or after it.
+    A stepper may call `wake` from any thread, also later, when something has changed that its rollout may wait for.
     """
 
     key: str
@@ -29,6 +30,7 @@ class ActuationCall(msgspec.Struct, frozen=True, kw_only=True):
     service: Service
     observed: ObservedService | None
     deadline: float
+    wake: Callable[[], None] | None = None
 
 
 class FleetActuator(Protocol):

@@ -29,6 +29,7 @@ STARTED = replace(
 ROLLBACK = replace(STOPPED, kind=Kind.ROLLBACK, data=D.IN_USE)
 RESTORING = replace(ROLLBACK, data=D.RESTORING)
 ALONE, SERVED, RESTORES = Proceed(), Proceed(stopped=True, data=D.IN_USE), Proceed(stopped=True, data=D.RESTORING)
+STILL_COPYING = Proceed(holds={Stage.REPLACE: wait_for(WaitReason.MEMBER, "queue", "copy its data")})
 REPLICA = Replica(id="web-1", old=Copy(life=Life.EXITED), creates=True)
 SHARED, OWN = Data(key="key"), Data(key="key", runs=dict.fromkeys(Task, Run()), timeout_s=60)
 
@@ -50,7 +51,7 @@ def with_new(**copy):
 
 GONE = ended(Task.RESTORE, failure="it is gone", how=Failed.NO_SOURCE)
 TRANSITIONS = {
-    "the copy ends": (DEPLOY, {"data": ended(Task.COPY)}, D.COPIED),
+    "the copy ends": (DEPLOY, {"data": ended(Task.COPY), "others": STILL_COPYING}, D.COPIED),
     "the first replacement begins": (COPIED, {"data": OWN}, D.CHANGED),
     "another member has run a job": (COPIED, {"data": OWN, "others": Proceed(data=D.CHANGED)}, D.CHANGED),
     "a new copy is starting": (STARTED, {"data": OWN, "replica": with_new(life=Life.STARTING)}, D.CHANGED),

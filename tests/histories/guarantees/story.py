@@ -412,7 +412,8 @@ def _with_own_database(random):
     story = _application(random.randrange(10**9))
     while not _may_own_database(story):
         story = _application(random.randrange(10**9))
-    is_declared = random.random() < 0.5
+    has_faults = any(each.service == "db" for each in story.events)  # which nothing could trace to an undeclared need
+    is_declared = random.random() < 0.3 or has_faults
     shapes = (replace(each, declares_need=is_declared) if each.needs == "db" else each for each in story.shapes)
     story = replace(story, shapes=tuple(replace(each, is_companion=each.name == "db") for each in shapes))
     released_at = next((each.at for each in story.events if (each.kind, each.service) == ("release", "web")), 3)

@@ -85,7 +85,7 @@ def test_a_rollback_that_has_begun_its_restore_refuses_an_abort_and_succeeds():
 def test_a_member_that_is_still_rolling_out_joins_the_rollback_of_another():
     shapes = (replace(WITH_SNAPSHOT[0], replicas=3), WITH_SNAPSHOT[1])
     events = (
-        Event(0, "rejected_write", value=(35, 300)),  # a write for the second replica of web
+        Event(0, "rejected_write", value=(1, 300, "DELETE /containers/shop-web-2_fleetwarden-old")),
         Event(3, "release", "web", 0, "good"),
         Event(151, "rollout", "queue", value="abort"),
         Event(400, "restore", "web"),

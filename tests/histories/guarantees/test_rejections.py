@@ -8,7 +8,7 @@ import pytest
 from tests.histories.guarantees import messages
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.simulated.world import SimulatedWorld
-from tests.histories.guarantees.story import UPDATES, Event, generate_rejections
+from tests.histories.guarantees.story import REJECTED_FOR_S, UPDATES, Event, generate_rejections
 
 pytestmark = pytest.mark.deep
 
@@ -19,54 +19,63 @@ def recorded_launches(world):
     return launched
 
 
-def played(seed):
+def rejecting(case, text, number=1):
+    """The story of an update in which the engine rejects that write for five minutes."""
+    story = generate_rejections(1000 * case)
+    value = number, REJECTED_FOR_S[2], text
+    events = (replace(each, value=value) if each.kind == "rejected_write" else each for each in story.events)
+    return replace(story, events=tuple(events))
+
+
+def played(story):
     """Its world, once every service serves, no failed release has run on restored data, and nothing is left over."""
-    story = generate_rejections(seed)
     with SimulatedWorld(story) as world:
         history, launched = History(story, world.start()), recorded_launches(world)
-        assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), (seed, trace)
+        assert (history.play(), messages.flaws(trace := history.oracle.trace())) == ([], []), trace
         serving = [[run for run in world.runs(each.name) if run.ready] for each in story.shapes if not each.job]
-        assert all(serving), (seed, trace)
+        assert all(serving), trace
         restored_at = world.managed.snapshots.restored_at
         started = [each.started_at for each in launched if each.build.behaviour in ("crash", "late", "breaks")]
-        assert [at for at in started if at > restored_at] == [], (seed, trace)
-        assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], (seed, trace)
+        assert [at for at in started if at > restored_at] == [], trace
+        assert [at for _, at in world.managed.applications["web"].crashes if at > restored_at] == [], trace
         leftovers = [each for each in world.managed.containers if "_fleetwarden-" in each.name]
-        assert [each.name for each in leftovers] == [], (seed, trace)
-        assert all(each.policy != "no" for each in world.managed.of("web")), (seed, trace)
+        assert [each.name for each in leftovers] == [], trace
+        assert all(each.policy != "no" for each in world.managed.of("web")), trace
         # A job's second container is a hazard, since Compose would run both, so that one pages.
         texts = [each["text"] for _, each in world.messages if not each["text"].startswith("migrate is down")]
-        assert [each for each in texts if "fails too" in each or "interrupted action" in each] == [], (seed, trace)
+        assert [each for each in texts if "fails too" in each or "interrupted action" in each] == [], trace
     return world
 
 
 @pytest.mark.parametrize("case", range(len(UPDATES)), ids=[" ".join(each).strip() for each in UPDATES])
 def test_a_rejected_write_leaves_the_application_serving(case):
-    writes = next(number for number in count(1) if not played(1000 * case + number).rejection.write)
+    stories = ((number, generate_rejections(1000 * case + number)) for number in count(1))
+    writes = next(number for number, story in stories if not played(story).rejection.write)
     assert writes > 3
 
 
-LASTING = {  # the write of each seed, which another write in an earlier step would change
-    226: "/rename shop-web-1_fleetwarden-new",
-    **dict.fromkeys((230, 1218, 2220, 4220, 9213), "DELETE /containers/"),
-    **dict.fromkeys((2218, 4218), "/rename shop-migrate-1_fleetwarden-old"),
-    10213: "/stop",
-    14232: "/update",
-    14240: "/create shop-web-1_fleetwarden-new",
-}
+LASTING = [
+    (0, "/rename shop-web-1_fleetwarden-new", 1),
+    (0, "DELETE /containers/shop-web-1_fleetwarden-new", 1),
+    (1, "DELETE /containers/shop-migrate-1_fleetwarden-new", 1),
+    *((case, "/rename shop-migrate-1_fleetwarden-old", 1) for case in (2, 4)),
+    *((case, "DELETE /containers/shop-migrate-1_fleetwarden-old", 1) for case in (2, 4)),
+    (9, "DELETE /containers/shop-web-1_fleetwarden-old", 1),
+    (10, "shop-web-1/stop", 2),
+    (14, "shop-web-1/update", 2),
+    (14, "/create shop-web-1_fleetwarden-new", 2),
+]
 
 
-@pytest.mark.parametrize("seed", LASTING)
-def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(seed):
-    assert LASTING[seed] in played(seed).rejection.write
-
-
-STOP_BEFORE_RESTORE = 231  # is rejected for five minutes
+@pytest.mark.parametrize(("case", "write", "number"), LASTING)
+def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(case, write, number):
+    assert played(rejecting(case, write, number)).rejection.write
 
 
 @pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was ended by")])
 def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(accepted, note):
-    story = generate_rejections(STOP_BEFORE_RESTORE)
+    story = rejecting(0, "shop-web-1/update", 4)  # the stop before a restore suspends this policy again
+    story = replace(story, shapes=tuple(replace(each, restart_policy="always") for each in story.shapes))
     story = replace(story, events=(*story.events, *[Event(200, "rollout", "web", 0, "accept")] * accepted))
     with SimulatedWorld(story) as world:
         History(story, world.start()).play()
@@ -80,9 +89,8 @@ def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(a
     assert any(note in each for each in texts), texts
 
 
-def aborted(seed, name, *later):
+def aborted(story, name, *later):
     """The rejected write, the trace, and the builds that were started before the restore."""
-    story = generate_rejections(seed)
     events = *story.events[:2], Event(160, "rollout", name, 0, "abort"), Event(600, "restore", "web"), *later
     with SimulatedWorld(story := replace(story, events=events)) as world:
         history, launched = History(story, world.start()), recorded_launches(world)
@@ -94,25 +102,27 @@ def aborted(seed, name, *later):
 
 
 @pytest.mark.parametrize(
-    ("seed", "name", "rejected"), [(2239, "queue", "/start"), (5234, "web", "/start"), (2231, "queue", "/create")]
+    ("case", "name", "rejected"),
+    [(2, "queue", "shop-queue-1/start"), (5, "web", "shop-web-2/start"), (5, "web", "/create shop-web-2")],
 )
-def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(seed, name, rejected):
-    write, trace, builds = aborted(seed, name)
-    assert (rejected in write, builds) == (True, {2}), trace
+def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(case, name, rejected):
+    write, trace, builds = aborted(rejecting(case, rejected), name)
+    assert (bool(write), builds) == (True, {2}), trace
 
 
 def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release():
     by_hand = Event(700, "stop", "queue", 300), Event(720, "rollback", "web"), Event(760, "restore", "web")
-    write, trace, _ = aborted(2231, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
+    story = rejecting(2, "/rename shop-queue-1_fleetwarden-old")
+    write, trace, _ = aborted(story, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
     assert "its stopped replicas were started on the data of another version" in trace
-    assert "/create shop-queue-1" in write
+    assert write
     assert "shop-queue-1 can write to its data too: stop it" in trace
     assert "It restored its data" in trace
 
 
 @pytest.mark.parametrize(("accepted", "build"), [(False, 1), (True, 2)])
 def test_an_aborted_rollback_keeps_a_replica_stopped_until_it_is_replaced_or_a_person_accepts(accepted, build):
-    story = generate_rejections(4269)
+    story = rejecting(4, "/create shop-web-1", 2)
     commands = [Event(830, "rollout", "web", 0, "abort"), *[Event(870, "rollout", "web", 0, "accept")] * accepted]
     with SimulatedWorld(story := replace(story, events=(*story.events[:3], *commands))) as world:
         history, launched = History(story, world.start()), recorded_launches(world)

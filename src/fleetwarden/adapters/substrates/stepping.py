@@ -23,7 +23,7 @@ def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s
     rollout = steps.begun(call.request)
     while True:
         left_s = call.deadline - clock.monotonic()
-        if left_s <= reserve_s and rollout.steps:
+        if left_s <= reserve_s and rollout.has_acted:
             rollout = halted(rollout, "timed_out", Halted.DEADLINE_PASSED.of())
         try:
             view = replace(
@@ -41,7 +41,7 @@ def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s
                 continue
             outcome = stepper.perform(call, fenced := settling.fenced(rollout, step, clock.now()))
         except (NotCalled, Retryable) as error:
-            if not rollout.steps:
+            if not rollout.has_acted:
                 raise NotCalled(str(error)) from error
             return Outcome(ok=False, unknown_outcome=True, code="no_response", detail=str(error))
         if outcome.unknown_outcome:

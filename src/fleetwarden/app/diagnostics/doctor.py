@@ -105,10 +105,10 @@ def diagnose_substrates(
     services = fleet.services.values()
     local = [service for service in services if service.host in (None, "", settings.fleet_host)]
     problems: list[str] = []
-    acting = ",".join(settings.fleet_actuator)
+    own = {"FLEET_ACTUATOR": ",".join(settings.fleet_actuator), "FLEET_DATA_DIR": str(settings.fleet_data_dir)}
     for name, provider in providers(problems.append).items():
         if used := [service for service in local if service.substrate == name]:
-            problems += provider.diagnose(used, {**environ, **settings.client_variables, "FLEET_ACTUATOR": acting})
+            problems += provider.diagnose(used, {**environ, **settings.client_variables, **own})
     return [each for each in problems if not (isinstance(each, KeepAdvice) and each.service in failed)]
 
 

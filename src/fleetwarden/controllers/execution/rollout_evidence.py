@@ -132,7 +132,7 @@ class RolloutEvidence:
         )
 
         def judge(rollout: Rollout) -> Rollout:
-            if not rollout.steps:  # nothing has changed yet, so these values are the baseline
+            if not rollout.has_acted:  # nothing has changed yet, so these values are the baseline
                 values = {signal: sample.value for signal, sample in samples.items()}
                 baseline = {check.signal: CheckState(before=values.get(check.signal)) for check in block.checks}
                 return replace(rollout, checks=baseline)

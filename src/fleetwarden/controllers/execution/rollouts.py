@@ -53,7 +53,7 @@ from fleetwarden.ports.system import Clock
 
 log = structlog.get_logger(__name__)
 THREADS = 8  # for each priority, apart from the executor's
-LINGER_S = 1.5  # a wait that ends this soon after a step is not left to the next pass
+LINGER_S = 1.5  # how long after a step a substrate is polled, if it cannot wake the rollout
 POLL_S = 0.05
 _UNKNOWN = Outcome(ok=False, unknown_outcome=True, code="no_response", detail="its steps keep getting no response")
 
@@ -111,6 +111,8 @@ class RolloutController:
         )
         self._lock = Lock()
         self._busy: dict[int, bool] = {}  # the actions that have or await a thread, and whether each is urgent
+        self._woken: set[int] = set()  # those of them that need another turn, since something has changed
+        self._announced: set[int] = set()  # those whose substrates will wake them, as of their latest views
         self._known: set[int] = set()  # the actions of the last pass
         self._last_stored: dict[int, OutboxRecord] = {}  # of each running rollout, for when the store is lost
         self._closing = False
@@ -145,14 +147,24 @@ class RolloutController:
         with self._lock:
             for seq in self._last_stored.keys() - self._known - self._busy.keys():
                 del self._last_stored[seq]
+            self._announced &= self._known | self._busy.keys()
         for record in records:
             self.dispatch(record, fence)
 
     def dispatch(self, record: OutboxRecord, fence: LeaseFence) -> None:
         """Hand the rollout to a thread that takes its turns, unless it has been handed to one already."""
-        seq, urgent = record.seq, is_urgent(record.request)
+        self._dispatch(record.seq, is_urgent(record.request), fence, wakes=False)
+
+    def _wake(self, seq: int, urgent: bool, fence: LeaseFence) -> None:
+        """Give the rollout a turn whose view is newer than this call."""
+        if not self._closing:
+            self._dispatch(seq, urgent, fence, wakes=True)
+
+    def _dispatch(self, seq: int, urgent: bool, fence: LeaseFence, *, wakes: bool) -> None:
         with self._lock:
             if seq in self._busy:
+                if wakes:
+                    self._woken.add(seq)
                 return
             self._busy[seq] = urgent
         runner = self._urgent_runner if urgent and self._urgent_runner else self._runner
@@ -191,7 +203,8 @@ class RolloutController:
                 if rollout.wait is None:
                     stepped_at = self._clock.monotonic()
                     continue
-                lingers = self._clock.monotonic() - stepped_at < LINGER_S and not self._has_backlog(seq)
+                polls = seq not in self._announced and not self._has_backlog(seq)
+                lingers = polls and self._clock.monotonic() - stepped_at < LINGER_S
                 keeps_thread = (self._patient or lingers) and rollout.is_at_work and not self._closing
                 if not keeps_thread or waits_for_work(rollout):
                     return
@@ -204,7 +217,10 @@ class RolloutController:
             log.exception("rollout stopped", action=seq)
         finally:
             with self._lock:
-                del self._busy[seq]
+                urgent, is_woken = self._busy.pop(seq), seq in self._woken
+                self._woken.discard(seq)
+            if is_woken:
+                self._wake(seq, urgent, fence)
 
     def _turn(self, seq: int, fence: LeaseFence) -> Rollout | None:
         """Take one turn: view the replicas, decide, and perform the step if there is one.
@@ -231,13 +247,15 @@ class RolloutController:
         if service is None or not self.serves(service) or _selects_other_workload(record, service):
             self._give_up(record, fence, service)
             return None
+        self._woken.discard(seq)
         try:
-            view = self._steppers[service.substrate].view(self._call(record, service), record.rollout)
+            view = self._steppers[service.substrate].view(self._call(record, service, fence), record.rollout)
         except StoreUnavailable:
             raise
         except Retryable as error:
             self._record_wait(record, fence, wait_for(WaitReason.UNOBSERVED, str(error)[:300]))
             return None
+        (self._announced.add if view.wakes else self._announced.discard)(seq)
         evidence = self._evidence.gather(record, service, view, at)
         view = replace(view, needs_volume=view.needs_volume or self._evidence.needs_volume(service))
         return self._act(_Turn(record, service, at, view, evidence, inputs), fence)
@@ -255,7 +273,7 @@ class RolloutController:
         self._remember(stored)
         if stored.idle:  # the decision was to wait
             return stored.rollout
-        outcome = self._perform(stored, turn.service, fencing_began)
+        outcome = self._perform(stored, turn.service, fence, fencing_began)
         return self._settle(stored, fence, outcome)
 
     def _preview(self, turn: _Turn, tx: Tx) -> tuple[Rollout | None, bool]:
@@ -331,7 +349,8 @@ class RolloutController:
             return None
         ends = rollout.step is None and rollout.wait is None
         changes_stage = record.rollout is not None and record.rollout.stage != rollout.stage
-        if record.request.application and (ends or changes_stage):
+        responds = rollout.responds_again and not (record.rollout is not None and record.rollout.responds_again)
+        if record.request.application and (ends or changes_stage or responds):
             tx.after_commit(self._wakes.waker("action_executor"))  # for the turn of the next member
         if rollout.step is not None:
             horizon_at = tx.now() + self._plan.gap_us + self._plan.deadline_us + (self._plan.lateness_us or 0)
@@ -350,18 +369,26 @@ class RolloutController:
             take_turns(tx, application.id)
         return stored
 
-    def _call(self, record: OutboxRecord, service: Service) -> ActuationCall:
-        deadline = self._clock.monotonic() + STEP_S
-        return ActuationCall(key=record.key, request=record.request, service=service, observed=None, deadline=deadline)
+    def _call(self, record: OutboxRecord, service: Service, fence: LeaseFence) -> ActuationCall:
+        return ActuationCall(
+            key=record.key,
+            request=record.request,
+            service=service,
+            observed=None,
+            deadline=self._clock.monotonic() + STEP_S,
+            wake=None if self._patient else partial(self._wake, record.seq, is_urgent(record.request), fence),
+        )
 
-    def _perform(self, record: OutboxRecord, service: Service, fencing_began: float) -> Outcome | None:
+    def _perform(
+        self, record: OutboxRecord, service: Service, fence: LeaseFence, fencing_began: float
+    ) -> Outcome | None:
         """Perform the fenced step, and return its outcome. Return None if the step did not begin."""
         assert record.rollout is not None
         missed_start_window = (self._clock.monotonic() - fencing_began) * SECOND >= self._plan.gap_us
         if missed_start_window:  # a step that began now could take effect after its stored horizon
             return None
         try:
-            return self._steppers[service.substrate].perform(self._call(record, service), record.rollout)
+            return self._steppers[service.substrate].perform(self._call(record, service, fence), record.rollout)
         except NotCalled as error:
             log.warning("step not started", action=record.id, error=str(error))
             return None

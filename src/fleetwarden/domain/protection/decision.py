@@ -46,6 +46,9 @@ def _decided(facts: Facts) -> Protection:
     places = [*_places_of_mounts(facts, folders, (*facts.members, *stopping * facts.leads)), *servers.places]
     if not facts.leads:  # the first member's snapshot has the servers
         places, stopping = [replace(each, paths=()) if each.is_server else each for each in places], []
+    if facts.is_led and facts.uncopied is not None:
+        covered = {each.name for each in Servers(replace(facts, uncopied=None)).places if each.paths}
+        places = [place(each.name) if each.name in covered else each for each in places]
     copied = {each.name for each in servers.places if each.paths}
     return Protection(
         places=tuple({each.name: each for each in places}.values()),

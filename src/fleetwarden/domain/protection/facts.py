@@ -17,6 +17,7 @@ class Facts(Record):
     own: Workload
     members: tuple[Workload, ...]
     leads: bool = True  # the service is the member that stops the companions, and copies the servers
+    is_led: bool = False  # another member does that, whatever this service's own settings are
     uncopied: Cause | None = None  # why the update takes no snapshot at all
     declared: tuple[str, ...] = ()  # the folders that its settings name
     is_declared_elsewhere: bool = False  # another member's settings name folders

@@ -33,6 +33,7 @@ _ACTIVITIES = {
     Stage.PULL: "pull its image",
     Stage.BACKUP: "back up",
     Stage.CHECK: "check its data",
+    Stage.READY: "get ready to stop",
     Stage.STOP: "stop",
     Stage.COPY: "copy its data",
     Stage.JOBS: "run its jobs",
@@ -272,6 +273,8 @@ def _is_ready(member: Member, progress: Progress) -> bool:
     A rollout awaits each replica, but an orchestrator has only accepted the version when its action ends.
     """
     release, rollout = progress.release, progress.rollout
+    if rollout is not None and rollout.responds_again:  # the others are down meanwhile, so they wait no longer
+        return True
     if rollout is not None and rollout.stalled_by and rollout.halt is None and progress.has_passed:
         # A new copy serves, but a later step keeps failing. That step delays no other member if the application is
         # stopped for a snapshot, or if only the cleanup is left.

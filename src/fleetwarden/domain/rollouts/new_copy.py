@@ -63,6 +63,12 @@ class Turn(Record):
         return new.checked or self.elapsed(Verb.START, self.view.stable_s)
 
     @property
+    def responds(self) -> bool:
+        """Whether a health check or a port shows that the new copy works."""
+        new = self.replica.new
+        return new is not None and new.life is Life.READY and (new.checked or new.listened)
+
+    @property
     def awaits_readiness(self) -> bool:
         """Whether the rollout still waits for the new copy to become ready.
 

@@ -1,18 +1,65 @@
 """The stages of a rollout before its first replica: accepted risks, the backup, the snapshot and the jobs. Pure."""
 
+from collections.abc import Collection, Mapping
+
 from msgspec.structs import replace
 
+from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.protection.record import Protection, names_of
-from fleetwarden.domain.releases.versions import SUPERSEDED
+from fleetwarden.domain.records import Record
+from fleetwarden.domain.releases.versions import ROLLOUTS, SUPERSEDED
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage, Step, Verb
 from fleetwarden.domain.rollout_waits import Wait, WaitReason
 from fleetwarden.domain.rollouts import snapshot_steps
 from fleetwarden.domain.rollouts.backup import WITHOUT_BACKUP, next_of_backup
 from fleetwarden.domain.rollouts.decisions import Decision, halted, step_by, wait_by
-from fleetwarden.domain.rollouts.jobs import Job, next_of_job
-from fleetwarden.domain.rollouts.views import Situation, View
+from fleetwarden.domain.rollouts.jobs import Job, JobState, next_of_job
+from fleetwarden.domain.rollouts.views import Precheck, Situation, View, pending_replicas
+
+
+class Scope(Record):
+    """What a view has to show at one point of a rollout, besides the replicas. The rest would be costly or outdated."""
+
+    prechecks: tuple[Precheck, ...]
+    backup: bool
+    jobs: bool
+    stale_jobs: bool
+    data: bool
+    moved_data: bool  # whether the new image expects its data elsewhere
+    lost_folders: bool
+
+
+def scope_of(rollout: Rollout, *, has_image: bool, is_manual: bool) -> Scope:
+    """Return what the next decision needs. Only an automatic deploy waits for risks that a person would have seen."""
+    is_rollout, is_first_stage = rollout.kind in ROLLOUTS, rollout.stage is Stage.PULL
+    prepares = rollout.kind == Kind.DEPLOY and has_image and not (rollout.replacing or rollout.replaced)
+    examines = is_rollout and has_image and is_first_stage and not rollout.replacing
+    prechecks = tuple(Precheck) if prepares else (Precheck.FILES, Precheck.DATABASES)
+    return Scope(
+        prechecks=prechecks if examines else (),
+        backup=prepares,
+        jobs=prepares or (bool(rollout.jobs) and not rollout.replacing),
+        stale_jobs=is_rollout and not rollout.replica,
+        data=is_rollout,
+        moved_data=prepares and not is_manual,
+        lost_folders=prepares and is_first_stage and not is_manual,
+    )
+
+
+def compares_folders(rollout: Rollout, prechecks: Mapping[Precheck, JobState], risks: Collection[str]) -> bool:
+    """Whether a view compares the service's folders with the host's. That is costly, so a wait does not repeat it."""
+    has_examined = all(state is JobState.ENDED for state in prechecks.values())
+    return has_examined and set(risks).isdisjoint(rollout.unconfirmed)
+
+
+def examination(rollout: Rollout, view: View) -> Decision | None:
+    """Begin the prechecks that are due, or wait for them. Return None once all have ended."""
+    if JobState.ABSENT in view.prechecks.values():
+        return step_by(rollout, Verb.EXAMINE)
+    running = next((each for each, state in view.prechecks.items() if state is JobState.RUNNING), None)
+    return None if running is None else wait_by(rollout, WaitReason.PULL, running)
 
 
 def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
@@ -33,12 +80,12 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
     if backing_up := _backup(rollout, view, situation):
         return backing_up
     if view.data is not None:  # the rollout stops for a snapshot
-        replicas = tuple(each.id for each in view.replicas)
-        if copying := snapshot_steps.before_jobs(rollout, view.data, replicas, application, situation.now):
+        replicas, first = tuple(each.id for each in view.replicas), pending_replicas(rollout, view)[0]
+        copying = snapshot_steps.before_jobs(rollout, view.data, replicas, first, application, situation.now)
+        if copying.step is not None or copying.wait is not None:
             return copying
-        if (
-            Stage.JOBS not in application.holds
-        ):  # the copy is over: downtime beyond a usual start now counts as an outage
+        rollout = copying.rollout
+        if Stage.JOBS not in application.holds:  # the copy is over: any longer downtime now counts as an outage
             rollout = replace(rollout, quiet_until=min(rollout.quiet_until, situation.now + OUTAGE_MIN))
     job = next((each for each in view.jobs if each.name not in rollout.jobs), None)
     rollout = replace(rollout, stage=Stage.REPLACE if job is None else Stage.JOBS)

@@ -49,7 +49,7 @@ def next_of_replacement(rollout: Rollout, replica: Replica, view: View, situatio
     if _is_recreated(turn):
         reason = Halted.REPLICA_RECREATED.of(replica=turn.name)
         return Decision(rollout=without_replacement(halted(turn.rollout, SUPERSEDED, reason)))
-    turn = replace(turn, rollout=judged(turn))
+    turn = replace(turn, rollout=with_replacement(judged(turn), responds=turn.responds))
     if _person_stopped_migrating_release(turn) and _keeps_new_copy(turn) and is_in(replica.new, Life.EXITED):
         # `compose up` may be about to remove the copy that it has stopped, so the old copy is kept for a moment.
         rollout, waited = timed(turn.rollout, WaitReason.OTHER_TOOL, situation.now)

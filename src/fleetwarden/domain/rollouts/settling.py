@@ -30,7 +30,9 @@ UNANSWERED_MAX = 3
 def fenced(rollout: Rollout, step: Step, now: Micros) -> Rollout:
     """Record a step that is about to begin. Its effect is assumed, since the plane may die before it learns more."""
     rollout = replace(rollout, step=step, steps=rollout.steps + 1)
-    if step.verb in (Verb.BACK_UP, Verb.START):  # these also count if the step is never settled
+    if step.verb is Verb.EXAMINE:
+        return replace(rollout, examinations=rollout.examinations + 1)
+    if step.replica or step.verb in (Verb.BACK_UP, Verb.STAND_BY, Verb.START):  # these count even if never settled
         return _begun_at(rollout, step.verb, now)
     if step.verb is Verb.STOP_DATABASES:
         return with_companions(rollout, CompanionState.STOPPED)
@@ -73,6 +75,8 @@ def settled(rollout: Rollout, outcome: Outcome | None, now: Micros) -> Rollout:
 
 def _concluded(rollout: Rollout, step: Step, outcome: Outcome, now: Micros) -> Rollout:
     """Apply the final outcome of a step, which is not retried."""
+    if step.verb is Verb.STAND_BY:  # if a helper is not waiting, it is started when it is needed
+        return rollout
     if step.verb is Verb.START_ALL:
         return _after_start_of_all(rollout, outcome)
     if step.verb in (Verb.END_JOB, Verb.TIDY):

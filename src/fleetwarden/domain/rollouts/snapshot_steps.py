@@ -1,6 +1,6 @@
 """Choose the steps that copy a service's data before a release, and that restore the data. Pure.
 
-    deploy:    check, stop every replica, copy, [jobs, replicas]
+    deploy:    check, get ready, stop every replica, copy, [jobs, replicas]
     its halt:  stop every replica, restore, start the old replicas      (only while the data is CHANGED)
     rollback:  check, stop every replica, restore, [replicas]           (or copy, if it keeps the data)
 
@@ -19,13 +19,14 @@ from fleetwarden.domain.protection.record import Protection, names_of
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.releases.turns import Proceed
 from fleetwarden.domain.releases.versions import INCOMPLETE, SNAPSHOT, SNAPSHOT_FAILED
-from fleetwarden.domain.rollout_state import Failed, Restore, Rollout, Stage, Task, Verb
+from fleetwarden.domain.rollout_state import Failed, Restore, Rollout, Stage, Step, Task, Verb
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.decisions import Decision, halted, noted, step_by, wait_by, with_data
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.report import notes_on
 from fleetwarden.domain.rollouts.snapshots import PUT_BACK, REPEATS, SOURCE, Data, Run, snapshot_id
 from fleetwarden.domain.rollouts.stops import companions_may_run
+from fleetwarden.domain.rollouts.views import Replica
 
 RETRY_AFTER: Micros = 15 * SECOND
 REPEATS_MAX = 3  # for a writer that is no container, since each repeat sets all the data aside again
@@ -34,11 +35,12 @@ _UNDOING = (DataState.CHANGED, DataState.RESTORED, DataState.NOT_RESTORED, DataS
 
 
 def before_jobs(
-    rollout: Rollout, data: Data, replicas: tuple[str, ...], application: Proceed, now: Micros
-) -> Decision | None:
+    rollout: Rollout, data: Data, replicas: tuple[str, ...], first: Replica, application: Proceed, now: Micros
+) -> Decision:
     """Check the data, stop the replicas, and then copy the data or restore it.
 
-    Return the next step or wait, or None once all that is done. `replicas` has the ids of the replicas to stop.
+    The decision has neither a step nor a wait once all that is done. `replicas` has the ids of the replicas to stop,
+    and `first` is the one to replace first.
     """
     task = data.task
     if data.refusal and rollout.data is not DataState.RESTORING:
@@ -49,15 +51,17 @@ def before_jobs(
         rollout = replace(rollout, stage=Stage.CHECK)
         return _held(rollout, application) or _check_or_copy(rollout, Task.CHECK, data, now)
     if task in rollout.tasks:
-        return _tidy(rollout, data) or _start_databases(rollout, data) or _put_back(rollout, data, now)
+        return _after_task(rollout, data, now)
     copies_beside_writer = task is Task.COPY and data.runs and data.writer
     if copies_beside_writer and data.runs[task].state is not JobState.ABSENT:  # the copy has begun
         return _give_up(rollout, Halted.WRITER_STARTED.of(writer=data.writer))
+    if not rollout.stopped and (preparing := _get_ready(rollout, data, first, application)):
+        return preparing
     if data.active or not rollout.stopped:
         rollout = replace(rollout, stage=Stage.STOP)
         return _held(rollout, application) or _stop(_with_stopped(rollout, data, replicas, now), data, now)
     if not data.runs:  # this member has no data of its own, and only had to stop
-        return _tidy(rollout, data)
+        return Decision(rollout=rollout)
     rollout = replace(rollout, stage=Stage.COPY)
     if held := _held(rollout, application):
         return held
@@ -66,6 +70,24 @@ def before_jobs(
     if task is Task.COPY:
         return _check_or_copy(rollout, task, data, now)
     return _restore(rollout, data, application, now)
+
+
+def _get_ready(rollout: Rollout, data: Data, first: Replica, application: Proceed) -> Decision | None:
+    """Create the first new copy and start the helpers while the replicas still serve. Return None once that is done."""
+    if data.task is not Task.COPY:
+        return None
+    rollout = replace(rollout, stage=Stage.READY)
+    if held := _held(rollout, application):
+        return held
+    if rollout.release and first.new is None and not first.leftover:
+        return Decision(rollout=rollout, step=Step(verb=Verb.CREATE, replica=first.id))
+    return step_by(rollout, Verb.STAND_BY) if data.runs and Verb.STAND_BY not in rollout.begun_at else None
+
+
+def _after_task(rollout: Rollout, data: Data, now: Micros) -> Decision:
+    """Bring the companions back. A restore's locks have to go first, but a copy's cleanup can follow the replicas."""
+    unlocking = tidy(rollout, data) if data.task is Task.RESTORE else None
+    return unlocking or _start_databases(rollout, data) or _put_back(rollout, data, now) or Decision(rollout=rollout)
 
 
 def after_halt(rollout: Rollout, data: Data, application: Proceed, now: Micros) -> Decision | None:
@@ -84,7 +106,7 @@ def after_halt(rollout: Rollout, data: Data, application: Proceed, now: Micros) 
     if data.active and (is_undoing or restore_is_due or is_restoring):
         return _stop(rollout, data, now)
     if not (restore_is_due or is_restoring):
-        return _tidy(rollout, data) or _start_databases(rollout, data)
+        return tidy(rollout, data) or _start_databases(rollout, data)
     rollout = replace(rollout, stage=Stage.UNDO if rollout.release else Stage.COPY)
     held = _held(rollout, application)
     if restore_is_due and held is not None:  # a restore that has begun waits for no other member
@@ -113,7 +135,7 @@ def _held(rollout: Rollout, application: Proceed) -> Decision | None:
     )
 
 
-def _tidy(rollout: Rollout, data: Data) -> Decision | None:
+def tidy(rollout: Rollout, data: Data) -> Decision | None:
     """Remove what the tasks have left behind. Return None if nothing is left, or if that cleanup has failed before."""
     cleanup_has_failed = "" in rollout.untidy  # "" stands for the tasks
     is_tidy = data.tidy and not rollout.locked
@@ -189,11 +211,11 @@ def _check_or_copy(rollout: Rollout, task: Task, data: Data, now: Micros) -> Dec
         reason = (Halted.DATA_NOT_COPIED if data.task is Task.COPY else Halted.DATA_NOT_RESTORED).of(error=run.failure)
         return _give_up(rollout, reason, INCOMPLETE if run.how is Failed.INTERRUPTED else SNAPSHOT_FAILED)
     rollout = replace(rollout, tasks=(*rollout.tasks, task))
-    if task is Task.COPY:
-        made = snapshot_id(data.key, task)
-        log = (*rollout.log, f"copied its data to the snapshot {made}")
-        rollout = replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made})
-    return step_by(rollout, Verb.TIDY)
+    if task is Task.CHECK:
+        return step_by(rollout, Verb.TIDY)
+    made = snapshot_id(data.key, task)
+    log = (*rollout.log, f"copied its data to the snapshot {made}")
+    return _after_task(replace(rollout, log=log, evidence={**rollout.evidence, SNAPSHOT: made}), data, now)
 
 
 def _restore(rollout: Rollout, data: Data, application: Proceed, now: Micros) -> Decision:

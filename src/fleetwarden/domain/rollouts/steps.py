@@ -164,11 +164,13 @@ def _between_replicas(rollout: Rollout, relapse: Wait | None, view: View, situat
     """Finish, wait, or begin the next replica. `relapse` is the wait for a replaced replica that fails again."""
     pending = pending_replicas(rollout, view)
     if view.prepared and not pending:
-        return Decision(rollout=rollout, wait=relapse)
+        return _after_last_replica(rollout, relapse, view)
     if held := pauses.hold(rollout, situation):
         return Decision(rollout=rollout, wait=held)
     if not view.prepared:
         return wait_by(rollout, WaitReason.PULL, view.preparing) if view.preparing else step_by(rollout, Verb.PREPARE)
+    if examining := preparation.examination(rollout, view):
+        return examining
     if situation.occupied and not (has_begun(rollout) or situation.application.stopped):
         return wait_by(rollout, WaitReason.HELD, situation.occupied)
     if waiting := pauses.before_next_replica(rollout, relapse, view, situation):
@@ -184,13 +186,19 @@ def _between_replicas(rollout: Rollout, relapse: Wait | None, view: View, situat
     return _begin_replica(rollout, _first_to_replace(pending, view), view, situation)
 
 
+def _after_last_replica(rollout: Rollout, relapse: Wait | None, view: View) -> Decision:
+    """Clean up after the copy, which was put off so as not to lengthen the downtime, and then finish."""
+    tidying = None if view.data is None or not rollout.tasks else snapshot_steps.tidy(rollout, view.data)
+    return tidying or preparation.examination(rollout, view) or Decision(rollout=rollout, wait=relapse)
+
+
 def _first_to_replace(pending: list[Replica], view: View) -> Replica:
-    """Choose the next replica to replace. Replicas that an earlier action has left with two copies go first.
+    """Choose the next replica to replace. Replicas with two copies go first, those of an earlier action foremost.
 
     Among equals, a replica that is not ready goes first, unless the substrate prescribes the order.
     """
     leftovers = [each for each in pending if each.leftover]
-    candidates = leftovers or pending
+    candidates = leftovers or [each for each in pending if each.new is not None] or pending
     failed = [each for each in candidates if not view.ordered and not is_in(each.old, Life.READY)]
     return (failed or candidates)[0]
 
@@ -221,6 +229,9 @@ def _after_halt(rollout: Rollout, view: View, situation: Situation) -> Decision:
     data, application = view.data, situation.application
     if data is None:  # the rollout does not stop for a snapshot, so nothing is left to do
         return Decision(rollout=rollout)
+    has_got_ready = not rollout.stopped_at and any(is_in(each.new, Life.PENDING) for each in view.replicas)
+    if has_got_ready and (tidying := snapshot_steps.tidy(rollout, replace(data, tidy=False))):
+        return tidying
     if restoring := snapshot_steps.after_halt(rollout, data, application, situation.now):
         return restoring
     left = (each for each in view.replicas if each.id in rollout.stopped and each.id not in rollout.replaced)

@@ -10,7 +10,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.turns import Proceed
 from fleetwarden.domain.rollout_state import Halt, Rollout
 from fleetwarden.domain.rollouts.backup import Backup
-from fleetwarden.domain.rollouts.jobs import Job
+from fleetwarden.domain.rollouts.jobs import Job, JobState
 from fleetwarden.domain.rollouts.snapshots import Data
 from fleetwarden.domain.specs.rollout import RolloutBlock
 
@@ -63,6 +63,15 @@ class Replica(Record):
         return self.new or self.old
 
 
+class Precheck(StrEnum):
+    """What is found out before anything stops. The values say what the rollout does meanwhile."""
+
+    PORTS = "probing its ports"
+    FILES = "reading its Compose files"
+    DATABASES = "looking for its databases"
+    LAYER = "searching its container for data outside volumes"
+
+
 class View(Record):
     """What the substrate shows of a service that is being rolled out, and the times that the substrate allows."""
 
@@ -71,6 +80,8 @@ class View(Record):
     failure: Halt | None = None
     prepared: bool = True  # the substrate has what the revision needs, such as its image
     preparing: str = ""  # the progress of a PREPARE
+    prechecks: Mapping[Precheck, JobState] = {}  # those that apply; an EXAMINE step begins the ABSENT ones
+    wakes: bool = False  # the substrate calls `ActuationCall.wake` at each change, so the view need not be polled
     start_first: bool = False
     stop_grace_s: float = 0.0
     drain_s: float = 0.0
@@ -123,7 +134,7 @@ def pending_replicas(rollout: Rollout, view: View) -> list[Replica]:
 
 def _needs_replacing(rollout: Rollout, replica: Replica) -> bool:
     """Whether the replica is being replaced, is due a restart, is down, has two copies, or runs another revision."""
-    if replica.id == rollout.replica or replica.id in rollout.restarts:
+    if replica.id == rollout.replica or replica.id in rollout.restarts or is_in(replica.new, Life.PENDING):
         return True
     is_down = is_in(replica.old, Life.EXITED, Life.ORPHANED, Life.PENDING)
     return is_down or replica.leftover or not replica.current

@@ -39,6 +39,9 @@ class Application:
     def note_start(self, _process):
         """It has no data to damage."""
 
+    def note_servers(self):
+        """It is no server."""
+
 
 class Host:
     def __init__(self, folder, stack):

@@ -164,7 +164,11 @@ class Container:
 
     def matches(self, filters):
         own = {"id": self.id, "status": self.state, "health": self.health.status if self.health else "none"}
-        return all(value in filters[key] for key, value in own.items() if key in filters)
+        labels = {f"{key}={value}" for key, value in self.config["Labels"].items()}
+        is_named = all(each in self.name for each in filters.get("name", ())) and labels >= set(
+            filters.get("label", ())
+        )
+        return is_named and all(value in filters[key] for key, value in own.items() if key in filters)
 
     def listed(self):
         return {

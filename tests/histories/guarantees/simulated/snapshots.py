@@ -73,6 +73,7 @@ class Copier(Task):
         self.target["service"] = self.data.shape.name
         self.source = engine.volumes.get(source, {})
         self._repeats = str(job["repeats"])
+        self.stands_by = self._has_stood_by = job.get("standby", False)
         self._holds_schema = not DATABASES.get(self.data.shape.database)
 
     def start(self):
@@ -88,6 +89,10 @@ class Copier(Task):
                 self.target.setdefault("schema", self.data.schema)
                 self.data.schema, self.data.spoilt = DAMAGED, False
 
+    def wake(self):
+        if self.stands_by:
+            self.started_at, self.stands_by = self.engine.now(), False
+
     def _copy(self, repeat):
         self.target.setdefault("writes", {}).setdefault(repeat, set(self.data.writes))
 
@@ -101,7 +106,7 @@ class Copier(Task):
     def tick(self, now):
         for companion in self._companions if self.state == "running" and self.kind == "restore" else ():
             companion.note_restore()
-        if now < self.started_at + (1 if self.kind == "check" else TASK_S) or self.state != "running":
+        if now < self.started_at + (1 if self.kind == "check" else TASK_S) or self.state != "running" or self.stands_by:
             return
         super().tick(now)
         if self.kind == "copy":
@@ -115,7 +120,8 @@ class Copier(Task):
             self.data.schema, self.data.work_s = DAMAGED if self.data.spoilt else self.source["schema"], 0
 
     def output(self):
-        return json.dumps({"copied": 40} if "writes" in self.target else {})
+        facts = {"woken": True} if self._has_stood_by and not self.stands_by else {}
+        return json.dumps(facts | ({"copied": 40} if "writes" in self.target else {}))
 
 
 def writes_in(volume):
@@ -151,4 +157,8 @@ class Snapshots:
             return self.tasks.remove(task)
         if verb == "logs":
             return task.output().encode() if query.get("stdout") else b""
+        if verb == "kill" and task.state != "running":
+            raise refusal(409, "it is not running")
+        if verb == "kill":
+            return task.wake()
         return task.start() if verb == "start" else task.inspected()

@@ -61,7 +61,7 @@ class Client(Engine):
 
     def write(self, method, path, body, query, *_):
         self._transport.at_write(path)
-        self._transport.rejection.check(f"{method} {path} {query.get('name', '')}", self._engine.now())
+        self._transport.rejection.check(f"{method} {path} {query.get('name', '')}", self._engine)
         response = self._engine.request(method, path, msgspec.json.decode(msgspec.json.encode(body)), query)
         self._transport.at_write(path)
         self._transport.deliver()
@@ -104,13 +104,16 @@ class Stream(EventWatcher):
 
 
 class Rejection:
-    """Of the write with this number, and of its repeats for some seconds."""
+    """Of the write with this number among those that contain the text, and of its repeats for some seconds."""
 
-    def __init__(self, number=0, lasts_s=0):
-        self._writes_left, self._lasts_s, self._until, self.write = number, lasts_s, 0, ""
+    def __init__(self, number=0, lasts_s=0, text=""):
+        self._writes_left, self._lasts_s, self._text, self._until, self.write = number, lasts_s, text, 0, ""
 
-    def check(self, write, now):
-        counts = "/tag " not in write  # any observation may renew a tag
+    def check(self, write, engine):
+        now, named = engine.now(), write
+        for container in engine.containers:
+            named = named.replace(container.id, container.name)
+        counts = self._text in named and "/tag " not in write  # any observation may renew a tag
         self._writes_left -= counts
         if first := counts and self._writes_left == 0:
             self.write, self._until = write, now + self._lasts_s
@@ -132,6 +135,8 @@ def _shared_databases(applications):
     return [
         patch.object(servers.Servers, "_is_server", lambda _, workload: bool(workload.mounts)),
         patch.object(servers.Servers, "_obstacle", obstacle),
+        patch("fleetwarden.adapters.substrates.docker.data.examination.stand_by", lambda *_: None),
+        patch.object(helper_containers, "_poll", lambda is_over, *_, **__: is_over()),  # time stands still meanwhile
         patch("fleetwarden.adapters.substrates.docker.data.companions.side_by_side", _in_turn),
         patch("fleetwarden.adapters.substrates.docker.data.companions.Companions._await_ready", lambda *_: None),
         patch("fleetwarden.adapters.substrates.docker.data.examination.side_by_side", _in_turn),
@@ -172,7 +177,7 @@ class Transport:
         ports = {"80": 500 if process.build.behaviour == "errors" else 200} if process.responds else {}
         return {"ports": ports, "listened": process.responds} if process.alive else {}
 
-    def _run_helper(self, _engine, name, body, _timeout_s):
+    def _run_helper(self, _engine, name, body, _timeout_s, **_):
         """A snapshot's volume stands for its files, so only a helper that takes a copy has any effect."""
         if body["Entrypoint"][-1] == "users" and any(
             each.shape.is_companion for each in self.engine.applications.values()

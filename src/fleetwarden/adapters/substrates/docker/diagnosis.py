@@ -2,18 +2,21 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
+from pathlib import Path
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import guards
 from fleetwarden.adapters.substrates.docker.actions.images import record_defaults
 from fleetwarden.adapters.substrates.docker.client.connection import DEFAULT_CONTEXT
+from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
+from fleetwarden.adapters.substrates.docker.compose.project_cache import CACHE
 from fleetwarden.adapters.substrates.docker.data.awaited_jobs import siblings
 from fleetwarden.adapters.substrates.docker.observation.checks import missing_route
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables, task_variables
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.side_effects import outdated_file, unconfirmed
-from fleetwarden.adapters.substrates.docker.spec import spec_of
+from fleetwarden.adapters.substrates.docker.spec import DockerSpec, spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD, Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
@@ -33,6 +36,9 @@ def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> lis
     with closing(DockerFleetObserver(environment)) as observer:
         for batch in observer.batches(services):
             spec = spec_of(batch[0])
+            if data_dir := environment.get("FLEET_DATA_DIR"):  # the plane has resolved most projects already
+                cache = Path(data_dir, DockerSpec.substrate, CACHE)
+                observer.endpoint(spec).compose = ComposeFiles(environment, cache, writes=False)
             try:
                 problems += _implicit_context(observer.endpoint(spec), batch, environment)
                 problems += (_swarm if spec.swarm else _containers)(observer.endpoint(spec), batch)

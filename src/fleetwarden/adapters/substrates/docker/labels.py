@@ -32,6 +32,7 @@ RESTORED_HASH = "fleetwarden.config-hash"  # Compose's hash, on a container that
 SOURCE = "fleetwarden.source"  # the id of the container that this one was cloned from
 HELPER = "fleetwarden.helper"  # on the plane's helper containers and their image
 PROBED = "fleetwarden.probed"  # on a port probe: the id of the container that it has joined
+STANDBY = "fleetwarden.standby"  # on a helper that begins its task only at a signal
 STOPPED = "fleetwarden.stopped"  # on a Swarm service that the plane emptied: its count before a stop, 0 after a scale
 
 RESERVED = frozenset(

@@ -257,8 +257,6 @@ class DockerFleetObserver:
             return observe_vanished(service, crash, at)
         if not replicas:
             return replace(self._unknown(service, endpoint.not_found(spec), at), missing=True)
-        if replicas[0].is_paused_for_copy:
-            return self._unknown(service, "stopped while its data is copied or restored with its application", at)
         return None
 
     def _free_room(self, endpoint: Endpoint, service: Service) -> None:

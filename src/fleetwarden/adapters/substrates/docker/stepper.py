@@ -25,13 +25,14 @@ from fleetwarden.adapters.substrates.docker.data.backup import Backups
 from fleetwarden.adapters.substrates.docker.data.data_paths import moved_data
 from fleetwarden.adapters.substrates.docker.data.job_resets import JobResets
 from fleetwarden.adapters.substrates.docker.data.jobs import Jobs
+from fleetwarden.adapters.substrates.docker.data.snapshot_plan import SnapshotPlan
 from fleetwarden.adapters.substrates.docker.data.snapshots import Snapshots
-from fleetwarden.adapters.substrates.docker.data.writable_layer import search_layer
-from fleetwarden.adapters.substrates.docker.file_tags import check_file_unchanged, prepare_file, update_file
+from fleetwarden.adapters.substrates.docker.file_tags import check_file_unchanged, update_file
 from fleetwarden.adapters.substrates.docker.observation.bind_sources import check_files, check_sources, source_risk
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observation.evidence import Capture
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
+from fleetwarden.adapters.substrates.docker.prechecks import Prechecks
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.configuration import differences
 from fleetwarden.adapters.substrates.docker.workloads.container import STOP_TIMEOUT_S, Container, ExitCause
@@ -58,9 +59,10 @@ from fleetwarden.domain.releases.versions import (
     UNRESTORED,
     UNSAVED,
 )
-from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Stage, Step, Verb
+from fleetwarden.domain.rollout_state import SNAPSHOT_VERBS, Halt, Rollout, Step, Verb
+from fleetwarden.domain.rollouts import preparation
 from fleetwarden.domain.rollouts.report import BYTES_READ, LINES_READ, excerpt
-from fleetwarden.domain.rollouts.views import Copy, Life, Replica, View
+from fleetwarden.domain.rollouts.views import Copy, Life, Precheck, Replica, View
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.ports.actuation import ActuationCall
 
@@ -68,7 +70,7 @@ STABLE_S = 2.0  # how long a new container without a health check must run
 SLACK_S = 5.0  # the engine's own limits come first
 EVENTS_S, POLL_S = 5.0, 0.1  # how long after an exit its events are awaited
 BACKGROUND_S = 86_400.0
-PULL, PROBED, FILE, HOOK, SAVE = "pull", "probed", " file", " hook", " save"
+PULL, HOOK, SAVE = "pull", " hook", " save"
 _WAS_KILLED = (
     "the old container did not stop in time and was killed, so unsaved data may be lost: "
     "set stop_grace_period to the time that it needs, or init: true if its server ignores the stop signal"
@@ -81,7 +83,7 @@ class DockerStepper:
     def __init__(self, observer: DockerFleetObserver, *, store_url: str = "") -> None:
         self._observer = observer
         self._store_url = store_url
-        self._background = Background()
+        self._background = Background(self._wake)
 
     def view(self, call: ActuationCall, rollout: Rollout) -> View:
         try:
@@ -113,6 +115,10 @@ class DockerStepper:
         for endpoint in self._observer.endpoints():
             endpoint.rollouts.keep(running)
 
+    def _wake(self, key: str) -> None:
+        for endpoint in self._observer.endpoints():
+            endpoint.rollouts.wake(key)
+
     def _steps(self, call: ActuationCall, rollout: Rollout) -> _Steps:
         return _Steps(self._observer.endpoint(spec_of(call.service)), self._background, call, rollout)
 
@@ -127,10 +133,7 @@ class _Steps:
 
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
-        endpoint.in_rollout(self._spec, active=bool(rollout.replica or rollout.stopped))
-        if self._key not in endpoint.rollouts:
-            own_stops.recall(self.operation, rollout)
-        endpoint.rollouts.track(self._key, rollout)
+        self._track()
         found = self._replicas()
         if any(each.newest.health == "unhealthy" or each.newest.exit_code for each in found):
             found = self._with_latest_probes(found)
@@ -141,7 +144,7 @@ class _Steps:
         self._await_files(found[0].container)
         targets, failure, image_id = [each for each in found if self._is_target(each)], None, ""
         try:
-            if not rollout.steps:
+            if not rollout.has_acted:
                 self._check(found, targets, store_url)
             elif self._kind == Kind.DEPLOY and not targets:
                 raise Refused(f"{self._spec.selector} was stopped or paused meanwhile", code="not_running")
@@ -150,51 +153,59 @@ class _Steps:
             if error.code == "not_ready":
                 raise Retryable(str(error)) from error
             failure = self._halt_for(error)
-        replicas = tuple(self._replica(each, image_id) for each in targets)
-        first = next((each for each in found if each.name == rollout.replica), found[0]).container
-        timeout_s = math.inf if first.stop_timeout_s < 0 else first.release_timeout_s + SLACK_S
-        skipped_hooks = endpoint.compose.declared(first).skipped_hooks
-        ahead = self._kind == Kind.DEPLOY and bool(image_id) and not (rollout.replacing or rollout.replaced)
+        first, scope = self._first(found), self._scope(image_id)
+        declared = endpoint.compose.declared(first)
         backups = Backups(self.operation, self._background, rollout, first)
-        jobs = Jobs(self.operation, self._background, rollout, first)
         snapshots = Snapshots(self.operation, self._background, rollout, found)
-        unattended = ahead and not self._call.request.is_manual
-        moved = self._moved_data(first, image_id) if unattended else ""
-        prepares = unattended and rollout.stage is Stage.PULL
-        searches = ahead and rollout.stage is Stage.PULL and self._may_lose_data(first, image_id)
-        lost = search_layer(endpoint.engine, first, self._background, self._key) if searches else ""
-        risks = moved, lost, backups.risk(found) if ahead else ""
-        compares = lost is not None and set(risks).isdisjoint(rollout.unconfirmed)  # not at every turn of a wait
-        missing = source_risk(self._call, endpoint, first, compares=compares) if prepares else ""
-        pulling = f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else ""
-        examining = "searching its container for data outside volumes" if lost is None else ""
-        if image_id and self._kind in ROLLOUTS and rollout.stage is Stage.PULL and not rollout.replacing:
-            examining = self._examination(first, snapshots) or examining
-            if not examining and (obstacle := self._background.failure(self._key, FILE)):
-                failure = failure or Halt(code=TAG_UNWRITABLE, reason=untyped(obstacle))
+        prechecks = Prechecks(self.operation, self._background, snapshots.plan, first, image_id)
+        states = prechecks.states(scope.prechecks)
+        if Precheck.FILES in states and (obstacle := prechecks.finding(Precheck.FILES)):
+            failure = failure or Halt(code=TAG_UNWRITABLE, reason=untyped(obstacle))
+        risks = (
+            self._moved_data(first, image_id) if scope.moved_data else "",
+            prechecks.finding(Precheck.LAYER) if Precheck.LAYER in states else "",
+            backups.risk(found) if scope.backup else "",
+        )
+        compares = preparation.compares_folders(rollout, states, risks)
+        missing = source_risk(self._call, endpoint, first, compares=compares) if scope.lost_folders else ""
         startup_s = max(first.startup_s, *(each.newest.startup_s for each in found))
         return View(
-            replicas=replicas,
+            replicas=tuple(self._replica(each, image_id) for each in targets),
             risks=tuple(filter(None, (missing, *risks))),
-            backup=backups.view() if ahead else None,
-            jobs=jobs.view(image_id) if ahead or (rollout.jobs and not rollout.replacing) else (),
-            stale_jobs=self._kind in ROLLOUTS
-            and not rollout.replica
-            and bool(JobResets(self.operation, first).stale()),
-            data=snapshots.view() if self._kind in ROLLOUTS and snapshots.applies else None,
+            backup=backups.view() if scope.backup else None,
+            jobs=Jobs(self.operation, self._background, rollout, first).view(image_id) if scope.jobs else (),
+            stale_jobs=scope.stale_jobs and bool(JobResets(self.operation, first).stale()),
+            data=snapshots.view() if scope.data and snapshots.applies else None,
             protection=snapshots.protection,
             companions=snapshots.plan.to_judge,
             failure=failure or self._failure(targets),
-            prepared=(bool(image_id) and not examining) or self._kind == Kind.RESTART,
-            preparing=examining or pulling,
+            prepared=bool(image_id) or self._kind == Kind.RESTART,
+            preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
+            prechecks=states,
+            wakes=endpoint.events.announces and not first.probed_by_plane,
             start_first=self._starts_first(first),
-            stop_grace_s=timeout_s,
-            ready_within_s=startup_s + hooks.HOOK_S * bool(endpoint.compose.declared(first).post_start) + SLACK_S,
+            stop_grace_s=math.inf if first.stop_timeout_s < 0 else first.release_timeout_s + SLACK_S,
+            ready_within_s=startup_s + hooks.HOOK_S * bool(declared.post_start) + SLACK_S,
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             has_volume=first.has_volume,
             needs_volume=endpoint.needs_volume(first),
-            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), skipped_hooks))),
+            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), declared.skipped_hooks))),
         )
+
+    def _track(self) -> None:
+        """Let the observer and the engine's events know of the rollout."""
+        endpoint = self._endpoint
+        endpoint.in_rollout(self._spec, active=self._rollout.is_changing_replicas)
+        if self._key not in endpoint.rollouts:
+            own_stops.recall(self.operation, self._rollout)
+        endpoint.rollouts.track(self._key, self._spec, self._rollout, self._call.wake)
+
+    def _first(self, found: Sequence[Found]) -> Container:
+        """The container of the replica that is being replaced, or else of the first."""
+        return next((each for each in found if each.name == self._rollout.replica), found[0]).container
+
+    def _scope(self, image_id: str) -> preparation.Scope:
+        return preparation.scope_of(self._rollout, has_image=bool(image_id), is_manual=self._call.request.is_manual)
 
     def _halt_for(self, error: Refused) -> Halt:
         pull_error = self._background.failure(self._key, PULL) if error.code == IMAGE_MISSING else ""
@@ -203,34 +214,9 @@ class _Steps:
             return Halt(code=error.code, reason=reason)
         return Halt(code=error.code, reason=untyped(str(error)))
 
-    def _examination(self, old: Container, snapshots: Snapshots) -> str:
-        """Begin all that has to be known before anything stops. Return what is still under way, or ""."""
-        under_way = {
-            "probing its ports": self._kind == Kind.DEPLOY and self._probes_old(old),
-            "reading its Compose files": self.operation.served is None and self._prepares_file(old),
-            "looking for its databases": snapshots.plan.examines(),
-        }
-        return next(filter(under_way.get, under_way), "")
-
-    def _probes_old(self, old: Container) -> bool:
-        """Note how the old container answers, once for this rollout. Return whether that is still under way."""
-        if self._background.begun(self._key, PROBED):
-            return False
-        if self._endpoint.ports.ask(self._call.service, old, confirm_s=0):
-            return True
-        self._background.begin(self._key, PROBED, str)
-        return False
-
-    def _prepares_file(self, old: Container) -> bool:
-        """Prepare the edit of its Compose files, once for this rollout. Return whether that is still under way."""
-        operation = self.operation
-        if not self._background.begun(self._key, FILE) and recreate.image_for_file(operation, old, operation.version):
-            self._background.begin(self._key, FILE, lambda: prepare_file(operation, old), quick_s=0)
-        return self._background.running(self._key, FILE)
-
     def _await_files(self, container: Container) -> None:
         """A plane that has just started does not know the jobs and hooks of a deploy yet."""
-        unchecked = not self._rollout.steps and self._endpoint.resolving.get(self._spec.selector)
+        unchecked = not self._rollout.has_acted and self._endpoint.resolving.get(self._spec.selector)
         if self._kind == Kind.DEPLOY and (self._endpoint.compose.declared(container).pending or unchecked):
             raise Retryable(UNANSWERED)
 
@@ -241,9 +227,6 @@ class _Steps:
         config = config_of(endpoint.engine.find(f"/images/{image_id}/json"))
         defaults, declared = images.defaults(endpoint, old.image_id), endpoint.compose.declared(old)
         return moved_data(old, defaults, declared, config)
-
-    def _may_lose_data(self, old: Container, image_id: str) -> bool:
-        return old.image_id != image_id and not self._call.service.rollout.reversible
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
         """They tell a failure of the release from an outage that is reaching all replicas."""
@@ -299,7 +282,8 @@ class _Steps:
 
     def _created_definition(self) -> str:
         """That of a new container, since the outcome of its creation is lost if the plane was killed meanwhile."""
-        found = self._endpoint.replicas_of(self._spec) if self._rollout.replacing else ()
+        may_have_created = self._rollout.replacing or Verb.CREATE in self._rollout.begun_at
+        found = self._endpoint.last[self._spec.selector] if may_have_created else ()
         copies = (self._copies(each)[1] for each in found)
         return next((each.revision.definition for each in copies if each is not None), "")
 
@@ -451,7 +435,7 @@ class _Steps:
     def perform(self) -> None:
         step = self._rollout.step
         assert step is not None
-        self._endpoint.rollouts.track(self._key, self._rollout)
+        self._track()
         if step.verb is Verb.PREPARE:
             running = self._endpoint.last[self._spec.selector][0].container
             images.keep(self._endpoint, self._call.service, recheck=True)  # the pull may take its last tag
@@ -462,7 +446,9 @@ class _Steps:
             Backups(self.operation, self._background, self._rollout, own).step()
             return
         replicas = self._endpoint.replicas_of(self._spec)
-        if step.verb in SNAPSHOT_VERBS and replicas:
+        if step.verb is Verb.EXAMINE:
+            self._examine([each for each in replicas if not each.parked])
+        elif step.verb in SNAPSHOT_VERBS and replicas:
             Snapshots(self.operation, self._background, self._rollout, replicas).step(self._in_background)
         elif step.verb is Verb.RESET_JOBS and replicas:
             self._reset_jobs(replicas[0].container)
@@ -471,15 +457,22 @@ class _Steps:
         else:
             self._on_replica(step, replicas)
 
+    def _examine(self, found: Sequence[Found]) -> None:
+        if found:  # otherwise the next view says why not
+            plan, image_id = SnapshotPlan(self.operation, self._background, self._rollout, found), self._image()
+            prechecks = Prechecks(self.operation, self._background, plan, self._first(found), image_id)
+            prechecks.begin(self._scope(image_id).prechecks)
+
     def _on_replica(self, step: Step, replicas: Sequence[Found]) -> None:
-        if (replica := next((each for each in replicas if each.name == self._rollout.replica), None)) is None:
-            raise Refused(f"{self._rollout.replica} was removed", code="target_changed")
+        name = step.replica or self._rollout.replica
+        if (replica := next((each for each in replicas if each.name == name), None)) is None:
+            raise Refused(f"{name} was removed", code="target_changed")
         old, new = self._copies(replica)
         chosen = new if step.new else old
         if step.verb is Verb.RESTORE:
             self._restore(replica, old, new)
         elif step.verb is Verb.CREATE and old is not None and new is None:
-            self._create(old, replicas)
+            self._create(old, () if step.replica else replicas)  # before a snapshot, the others are about to stop
         elif step.verb is Verb.START:
             self._start(old, new)
         elif step.verb is Verb.COMMIT and new is not None:

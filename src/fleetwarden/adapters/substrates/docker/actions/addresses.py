@@ -17,7 +17,7 @@ from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S,
 from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.inventory import Listed
-from fleetwarden.domain.identifiers import SECOND
+from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.rollout_state import Rollout
 
 PLACEHOLDERS_MAX = 8  # for one network; each delays the start
@@ -76,10 +76,11 @@ def dependants(container: Container, listed: Sequence[Listed]) -> list[str]:
 def reserved(endpoint: Endpoint, wanted: Mapping[str, str], container: Container, wait_s: float) -> Iterator[None]:
     """Within this block, each wanted address that is free is the next one that its network assigns."""
     until = endpoint.clock.monotonic() + min(SETTLE_S, wait_s)
+    freed_at = _address_freed_at(endpoint, container) if wanted else 0
     with ExitStack() as placeholders:
         for name, address in () if endpoint.engine.is_podman else wanted.items():  # Podman assigns them in turn
             with suppress(EngineError, ValueError):
-                _reserve(endpoint, name, IPv4Address(address), container, placeholders, until)
+                _reserve(endpoint, name, IPv4Address(address), container, placeholders, until, freed_at)
         yield
 
 
@@ -96,8 +97,27 @@ def released(endpoint: Endpoint, container: Container, wait_s: float) -> Iterato
         endpoint.stopping.discard(container.id)
 
 
+def _address_freed_at(endpoint: Endpoint, container: Container) -> Micros:
+    """When the container or its predecessor last ended. 0 if that is unknown, or a dependant expects its address."""
+    last_holder = container.id if container.started_at else container.labels.get(labels.REPLACES)
+    entry = next((each for each in endpoint.listed if each.id == last_holder), None)
+    found = None if entry is None or dependants(container, endpoint.listed) else endpoint.inventory.details(entry)
+    return 0 if found is None or found.alive else found.finished_at
+
+
+def _may_know_address(endpoint: Endpoint, neighbour: Listed, freed_at: Micros) -> bool:
+    """A container that has started since, such as a database after its copy, cannot have cached it."""
+    return not freed_at or (found := endpoint.inventory.details(neighbour)) is None or found.started_at <= freed_at
+
+
 def _reserve(
-    endpoint: Endpoint, name: str, wanted: IPv4Address, container: Container, placeholders: ExitStack, until: float
+    endpoint: Endpoint,
+    name: str,
+    wanted: IPv4Address,
+    container: Container,
+    placeholders: ExitStack,
+    until: float,
+    freed_at: Micros,
 ) -> None:
     """Waits for the neighbours that are about to free an address: those that are being stopped, or keep crashing."""
     engine, own, unusable = endpoint.engine, list[str](), set[str]()
@@ -106,6 +126,9 @@ def _reserve(
         network = engine.get(f"/networks/{name}")
         holders = _holders(network, endpoint.listed)
         neighbours = [each for each in endpoint.listed if each.id in holders.values()]
+        is_known = len(neighbours) + len(own) < len(holders)  # by a container that the list lacks
+        if not (is_known or any(_may_know_address(endpoint, each, freed_at) for each in neighbours)):
+            return
         below = {holder for address, holder in holders.items() if address <= wanted}
         awaited = [each for each in neighbours if each.id in below and endpoint.clock.monotonic() < until]
         leaving = {each.id for each in awaited if each.id in stopping or _just_crashed(endpoint, each)}

@@ -12,9 +12,13 @@ KEPT = 1_000
 
 
 class Background:
-    """A call returns why it failed, or "". Calls are known by the action's key and a name."""
+    """A call returns why it failed, or "". Calls are known by the action's key and a name.
 
-    def __init__(self) -> None:
+    `on_end` gets that key after each call.
+    """
+
+    def __init__(self, on_end: Callable[[str], None] = lambda _: None) -> None:
+        self._on_end = on_end
         self._lock = Lock()
         self._calls: dict[tuple[str, str], Future[str]] = {}
         self._outputs: dict[tuple[str, str], str] = {}
@@ -28,6 +32,7 @@ class Background:
                 future.set_result(call())
             except Exception as error:  # noqa: BLE001 - it is raised or reported by whoever reads the future
                 future.set_exception(error)
+            self._on_end(key)
 
         with self._lock:
             ended = [known for known, each in self._calls.items() if each.done()]
@@ -36,7 +41,7 @@ class Background:
                 self._outputs.pop(known, None)
             self._calls[key, name] = future
         Thread(target=run, name="docker-step", daemon=True).start()
-        if wait([future], quick_s).done and future.exception() is not None:
+        if quick_s and wait([future], quick_s).done and future.exception() is not None:
             with self._lock:
                 del self._calls[key, name]
             future.result()

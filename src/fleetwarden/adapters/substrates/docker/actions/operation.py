@@ -76,9 +76,12 @@ class Operation:
         self.wrote = True
         try:
             with self.engine_errors(method):
-                return self.engine.write(method, path, body, query, self.left_s + LAST_WRITE_S, headers)
+                reply = self.engine.write(method, path, body, query, self.left_s + LAST_WRITE_S, headers)
         finally:
             self.endpoint.inventory.invalidate(path.split("/")[2])
+        if path == "/containers/create":  # its event may come after the next list
+            self.endpoint.inventory.invalidate(reply["Id"])
+        return reply
 
     @contextmanager
     def engine_errors(self, method: str) -> Iterator[None]:

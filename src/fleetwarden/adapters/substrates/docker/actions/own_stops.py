@@ -8,7 +8,7 @@ from fleetwarden.domain.rollout_state import Rollout, Verb
 
 def recall(operation: Operation, rollout: Rollout) -> None:
     """Call this when a plane first sees a rollout. Without it, the rollout would take its own stops for a person's."""
-    if not rollout.steps:
+    if not rollout.has_acted:
         return
     endpoint = operation.endpoint
     for container_id, known in rollout.containers.items():

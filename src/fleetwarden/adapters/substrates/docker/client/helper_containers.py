@@ -8,11 +8,11 @@ import json
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from importlib.resources import files
-from threading import Lock
+from threading import Lock, Thread
 from types import MappingProxyType
 
 from fleetwarden.adapters.substrates import health
@@ -25,6 +25,7 @@ from fleetwarden.domain.identifiers import digest
 
 IMAGES = "0.localhost/fleetwarden-helper"  # no registry has this name
 IMPORT_S = 120.0
+WAKE_S, WAKE_ATTEMPTS = 0.2, 10  # a helper that has only just started misses its signal
 _PROGRAMS = MappingProxyType(  # the modules of each, in the order of their imports
     {
         "copier": (
@@ -87,6 +88,7 @@ def helper_image(engine: Engine) -> str:
 def request(image: str, program: str, task: str, job: Json, host: Json) -> Json:
     """Return the request that creates a helper. Its logging driver is set, since the default may return no output."""
     confined = {"ReadonlyRootfs": True, "CapDrop": ["ALL"], "SecurityOpt": ["no-new-privileges", "label=disable"]}
+    standby = {labels.STANDBY: "true"} if job.get("standby") else {}
     return {
         "Image": image,
         "Entrypoint": [*COMMAND, task],
@@ -94,7 +96,7 @@ def request(image: str, program: str, task: str, job: Json, host: Json) -> Json:
         "User": "0:0",
         "WorkingDir": "/",
         "Healthcheck": {"Test": ["NONE"]},
-        "Labels": {labels.HELPER: program, labels.PROTECTED: "true"},
+        "Labels": {labels.HELPER: program, labels.PROTECTED: "true"} | standby,
         "HostConfig": {"NetworkMode": "none", "LogConfig": {"Type": "json-file"}, **confined, **host},
     }
 
@@ -114,32 +116,101 @@ def joining(engine: Engine, container_id: str, task: str, job: Json) -> Json:
     return body
 
 
-@contextmanager
-def started(engine: Engine, name: str, body: Json, *, start: bool = True) -> Iterator[str]:
-    """Create and start a helper, yield its id, and remove it. One that a killed plane has left is removed first."""
+def remove(engine: Engine, name: str) -> None:
+    """Remove a helper if it exists. Whatever is left goes before its name is used again."""
+    with suppress(EngineError):
+        engine.write("DELETE", f"/containers/{name}", None, {"v": 1, "force": 1}, IMPORT_S)
+
+
+def launch(engine: Engine, name: str, body: Json, *, start: bool = True) -> str:
+    """Create and start a helper, and return its id. One that a killed plane has left is removed first."""
     if (left := engine.find(f"/containers/{name}/json")) is not None:
         engine.write("DELETE", f"/containers/{left['Id']}", None, {"v": 1, "force": 1}, READ_TIMEOUT_S)
     created = str(engine.write("POST", "/containers/create", body, {"name": name}, IMPORT_S)["Id"])
     try:
         if start:
             engine.write("POST", f"/containers/{created}/start", None, {}, IMPORT_S)
+    except EngineError:
+        remove(engine, created)
+        raise
+    return created
+
+
+@contextmanager
+def started(engine: Engine, name: str, body: Json, *, start: bool = True) -> Iterator[str]:
+    """Like `launch`, and the helper is removed at the end of the block."""
+    created = launch(engine, name, body, start=start)
+    try:
         yield created
     finally:
-        with suppress(EngineError):
-            engine.write("DELETE", f"/containers/{created}", None, {"v": 1, "force": 1}, IMPORT_S)
+        remove(engine, created)
 
 
-def run(engine: Engine, name: str, body: Json, timeout_s: float) -> tuple[Json, str]:
-    """Run a helper to its end. Return its facts, and the cause of its failure or "". Raises EngineError."""
-    with started(engine, name, body) as created:
-        deadline, pause_s = time.monotonic() + timeout_s, 0.1
-        while (state := engine.get(f"/containers/{created}/json")["State"])["Running"]:  # a proxy need not allow `wait`
-            if time.monotonic() > deadline:
-                return facts_of(engine, created), f"it has not ended after {timeout_s:g} s"
-            time.sleep(pause_s)
-            pause_s = min(1.0, pause_s * 1.1)
-        code = state["ExitCode"]
-        return facts_of(engine, created), (cause_of(engine, created) or f"exit code {code}") if code else ""
+def wake(engine: Engine, container_id: str) -> bool:
+    """Let a helper that stands by begin its task, and return whether it has. A proxy may deny the signal."""
+    for _ in range(WAKE_ATTEMPTS):
+        try:
+            engine.write("POST", f"/containers/{container_id}/kill", None, {"signal": "SIGUSR1"}, READ_TIMEOUT_S)
+        except EngineError as error:
+            if error.status is None:
+                raise
+            return "woken" in facts_of(engine, container_id)
+        if await_fact(engine, container_id, "woken", WAKE_S):
+            return True
+    return False
+
+
+def await_fact(engine: Engine, container_id: str, fact: str, timeout_s: float) -> bool:
+    """Wait until a helper has reported a fact or has exited, and return whether it has reported that."""
+    path = f"/containers/{container_id}/json"
+
+    def is_settled() -> bool:
+        return fact in facts_of(engine, container_id) or not (engine.find(path) or {}).get("State", {}).get("Running")
+
+    _poll(is_settled, timeout_s, first_s=0.01)
+    return fact in facts_of(engine, container_id)
+
+
+def _poll(is_over: Callable[[], bool], timeout_s: float, *, first_s: float) -> bool:
+    """Return whether it was over in time. A proxy need not allow the engine's own `wait`."""
+    deadline, pause_s = time.monotonic() + timeout_s, first_s
+    while not is_over():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(pause_s)
+        pause_s = min(1.0, pause_s * 1.15)
+    return True
+
+
+def run(engine: Engine, name: str, body: Json, timeout_s: float, *, is_urgent: bool = False) -> tuple[Json, str]:
+    """Run a helper to its end. Return its facts, and the cause of its failure or "". Raises EngineError.
+
+    While a service is down, the run `is_urgent`: it uses a helper of that name that stands by, and awaits no removal.
+    """
+    waiting = engine.find(f"/containers/{name}/json") if is_urgent else None
+    is_woken = waiting is not None and _stands_by(waiting) and wake(engine, waiting["Id"])
+    helper = waiting["Id"] if waiting is not None and is_woken else launch(engine, name, body)
+    try:
+        if is_urgent and await_fact(engine, helper, "done", timeout_s):
+            return facts_of(engine, helper), ""
+        return _result(engine, helper, 0 if is_urgent else timeout_s, timeout_s)
+    finally:
+        if is_urgent:
+            Thread(target=remove, args=(engine, helper), name="docker-helper", daemon=True).start()
+        else:
+            remove(engine, helper)
+
+
+def _stands_by(inspection: Json) -> bool:
+    return bool(inspection["State"]["Running"]) and labels.STANDBY in (inspection["Config"].get("Labels") or {})
+
+
+def _result(engine: Engine, helper: str, wait_s: float, limit_s: float) -> tuple[Json, str]:
+    path = f"/containers/{helper}/json"
+    if not _poll(lambda: not engine.get(path)["State"]["Running"], wait_s, first_s=0.1):
+        return facts_of(engine, helper), f"it has not ended after {limit_s:g} s"
+    code = engine.get(path)["State"]["ExitCode"]
+    return facts_of(engine, helper), (cause_of(engine, helper) or f"exit code {code}") if code else ""
 
 
 def unframe(output: bytes) -> bytes:

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.client.connection import Connection
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
+from fleetwarden.adapters.substrates.docker.compose.project_cache import ProjectCache
 from fleetwarden.adapters.substrates.docker.labels import COMPLETED, COMPOSE, CONFIG_HASH, NUMBER, config_hash
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.images import unpinned
@@ -88,6 +89,14 @@ class Declared(Record):
     overlay: Mapping[str, Any] = {}  # what Compose replaces in the service before it computes the hash
 
 
+class Resolved(Record):
+    """What one run of Compose shows of a whole project. Hooks may contain secrets, so their services are left out."""
+
+    images: Mapping[str, str]  # by service
+    declared: Mapping[str, Declared]  # by service
+    hashes: Mapping[str, tuple[str, ...]]  # by service: those that `docker compose up` may give it
+
+
 _PLAIN = Declared(problem="Compose did not create it")
 _PENDING = Declared(problem=f"{UNANSWERED} (try again)", pending=True)
 
@@ -130,7 +139,9 @@ class _Failed(_Unresolved):
 class ComposeFiles:
     """Remembers each result by the container's hash, so that a later edit of the files does not void it."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], cache: Path | None = None, *, writes: bool = True) -> None:
+        """`cache` is a folder for the results of whole projects, which is only read without `writes`."""
+        self._projects = ProjectCache(Resolved, cache, writes=writes)
         self._environment = {name: environment[name] for name in _INHERITED if name in environment}
         if self._environment.get("DOCKER_CONFIG") == "/":  # as in Watchtower's container; the CLI fails with it
             del self._environment["DOCKER_CONFIG"]
@@ -173,6 +184,19 @@ class ComposeFiles:
         except _Unresolved, ValueError:
             return None
         return project if isinstance(project, dict) and isinstance(project.get("services"), dict) else None
+
+    def resolved(self, container: Container) -> Resolved | None:
+        """Return the container's whole project, which is resolved again only once one of its files has changed."""
+
+        def resolve() -> Resolved | None:
+            project = self.project(container, time.monotonic() + RESOLVE_S)
+            with suppress(ValueError, KeyError, TypeError, AttributeError):
+                return None if project is None else _resolved(project)
+            return None if project is None else Resolved(images=_images(project), declared={}, hashes={})
+
+        names = [container.labels.get(f"{COMPOSE}{each}", "") for each in ("project", "project.working_dir")]
+        home = self._home_of(container, names[1]).get("HOME", self._environment.get("HOME", ""))
+        return self._projects.get([*names, home], files_of(container), env_files_of(container), resolve)
 
     def recall(self, container: Container, declared: Declared) -> None:
         """Take over what an earlier plane has resolved for this container's hash."""
@@ -224,7 +248,9 @@ class ComposeFiles:
         self._known[key] = time.monotonic(), declared
 
     def _resolve(self, container: Container) -> Declared:
-        name = container.labels.get(f"{COMPOSE}service", "")
+        name, whole = container.labels.get(f"{COMPOSE}service", ""), self.resolved(container)
+        if whole is not None and container.labels.get(CONFIG_HASH) in whole.hashes.get(name, ()):
+            return whole.declared[name]
         try:
             project = json.loads(self._config(container, None, math.inf, "--format", "json", name))
             service = project["services"][name]
@@ -263,10 +289,7 @@ class ComposeFiles:
             service = json.loads(output.replace("$$", "$"))["services"][name]
             if "volumes_from" in service:  # `up` hashes the containers that it has found for them
                 service["volumes_from"] = json.loads(container.inspection)["HostConfig"]["VolumesFrom"]
-            yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
-            for mount in (each for each in service.get("volumes") or () if "bind" in each):
-                mount["bind"] = _bind_of_compose_2(mount["bind"])
-            yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
+            yield from _hashes_of(service)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise _Unresolved(_UNREADABLE) from error
 
@@ -374,6 +397,27 @@ def _cli_options(connection: Connection) -> list[str]:
     files = {"cacert": connection.ca, "cert": certificate, "key": key}
     tls = ["--tlsverify" if connection.verify else "--tls", *(f"--tls{kind}={at}" for kind, at in files.items() if at)]
     return [f"--host={connection.address}", *(tls if connection.tls else ())]
+
+
+def _images(project: Mapping[str, Any]) -> dict[str, str]:
+    return {name: image_named(project, name) for name in project["services"]}
+
+
+def _resolved(project: Mapping[str, Any]) -> Resolved:
+    declared, hashes = {}, {}
+    for name, service in project["services"].items():
+        if service.keys().isdisjoint(("pre_start", "post_start", "pre_stop")):
+            declared[name] = _with_jobs(_declared(project, service, {}, ""), project, name)
+            hashes[name] = tuple(set(_hashes_of(json.loads(json.dumps(service).replace("$$", "$")))))
+    return Resolved(images=_images(project), declared=declared, hashes=hashes)
+
+
+def _hashes_of(service: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the hash that each version of Compose gives a resolved service. This changes its bind mounts."""
+    yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
+    for mount in (each for each in service.get("volumes") or () if "bind" in each):
+        mount["bind"] = _bind_of_compose_2(mount["bind"])
+    yield from (_hash_of(service, unhashed) for unhashed in _UNHASHED)
 
 
 def _hash_of(service: Mapping[str, Any], unhashed: tuple[str, ...]) -> str:

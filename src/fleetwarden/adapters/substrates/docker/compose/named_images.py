@@ -14,12 +14,11 @@ from threading import Event, Lock, Thread
 from msgspec.structs import replace
 
 from fleetwarden.adapters.substrates.docker.compose.compose_files import (
-    RESOLVE_S,
     ComposeFiles,
     env_files_of,
     files_of,
-    image_named,
 )
+from fleetwarden.adapters.substrates.docker.compose.project_cache import refers_to_further_files, stamp_of
 from fleetwarden.adapters.substrates.docker.compose.tag_edits import missing_assignment
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -29,7 +28,6 @@ WAIT_S = 2.0  # in all, for the projects that are found changed together
 PASS_S = 10.0  # no second wait begins within the time of one observation
 REREAD_S = 600.0  # for a project that could not be resolved, or that refers to further files
 PROJECTS_MAX = 2_000
-_FURTHER_FILES = re.compile(rb"include|extends")
 _DEFAULT_FILE = re.compile(r"((?:docker-)?compose)\.ya?ml")
 
 
@@ -79,10 +77,10 @@ class NamedImages:
 
     def _read(self, container: Container, reading: _Reading) -> None:
         with self._one_at_a_time:
-            project = self._compose.project(container, time.monotonic() + RESOLVE_S)
-        if project is None or _refers_to_further_files(container):
+            project = self._compose.resolved(container)
+        if project is None or refers_to_further_files(files_of(container)):
             reading.expires_at = time.monotonic() + REREAD_S
-        reading.images = {} if project is None else {name: image_named(project, name) for name in project["services"]}
+        reading.images = {} if project is None else dict(project.images)
         reading.done.set()
 
 
@@ -120,19 +118,3 @@ def _with_new_override(container: Container) -> Container:
                 labels = {**container.labels, f"{COMPOSE}project.config_files": f"{files[0]},{override}"}
                 return replace(container, labels=labels)
     return container
-
-
-def stamp_of(file: str) -> tuple[int, ...]:
-    """Return values that change with the file, or none if there is no such file."""
-    with suppress(OSError, ValueError):
-        if Path(file).is_absolute():
-            status = Path(file).stat()
-            return status.st_ino, status.st_size, status.st_ctime_ns
-    return ()
-
-
-def _refers_to_further_files(container: Container) -> bool:
-    try:
-        return any(_FURTHER_FILES.search(Path(file).read_bytes()) for file in files_of(container))
-    except OSError:
-        return True

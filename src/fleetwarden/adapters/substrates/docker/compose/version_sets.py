@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path
 
-from fleetwarden.adapters.substrates.docker.compose.named_images import stamp_of
+from fleetwarden.adapters.substrates.docker.compose.project_cache import stamp_of
 from fleetwarden.adapters.substrates.docker.compose.tag_edits import tag_variable
 from fleetwarden.adapters.substrates.docker.labels import COMPOSE
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec

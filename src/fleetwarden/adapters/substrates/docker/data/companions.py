@@ -127,7 +127,7 @@ class Companions:
             wait_s = until_s - clock.monotonic()
             job = {"wait_s": wait_s, "awaited": list(ports), "shared_network": False}
             body = helper_containers.joining(engine, server.id, "listen", job)
-            helper_containers.run(engine, f"fleetwarden-probe-start-{server.id[:12]}", body, wait_s)
+            helper_containers.run(engine, f"fleetwarden-probe-start-{server.id[:12]}", body, wait_s, is_urgent=True)
         while clock.monotonic() < until_s:
             fresh = self._endpoint.inventory.inspect(server.id)
             if fresh is None or fresh.state != "running" or fresh.serving or hooks.passes_check(operation, fresh):

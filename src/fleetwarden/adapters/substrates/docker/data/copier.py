@@ -87,6 +87,7 @@ class Job(Record):
     earlier: str = ""  # the copy whose unchanged files a new one shares
     max_kb: int = 0
     holds_room: bool = False  # the copy is to take the disk space for its restore
+    standby: bool = False  # it begins only at a signal
     verified: bool = False  # a check has just compared the source with its checksums
     repeats: int = 0  # how often a writer has disturbed this restore; each time, the data is set aside again
     mounted: tuple[str, ...] = ()  # the copier's paths that running containers have mounted on their own
@@ -109,6 +110,8 @@ def folders_of(container: Container, paths: Sequence[str]) -> list[Folder]:
 class Report(Record):
     """The facts that a copier has printed so far. Its paths are the service's, but for those in `cut`."""
 
+    woken: bool = False  # it has stood by, and has begun
+    done: bool = False
     copied: int | None = None  # the size of the new copy in kB, once that is complete
     differing: int | None = None  # how many entries of the live data differ from the source
     left_out: Mapping[str, str] = {}  # by path: why it is not simply copied and restored, as the value of a `Cause`
@@ -143,6 +146,11 @@ class Report(Record):
 
 def report_of(engine: Engine, container_id: str) -> Report:
     return Report.of(helper_containers.facts_of(engine, container_id))
+
+
+def is_standing_by(helper: Container, report: Report) -> bool:
+    """Whether a copier was started ahead of its task, and has not begun it. It may have ended since, as in a reboot."""
+    return labels.STANDBY in helper.labels and not report.woken
 
 
 def run_of(engine: Engine, helper: Container | None) -> Run:

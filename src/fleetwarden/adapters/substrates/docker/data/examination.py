@@ -31,10 +31,30 @@ def examined(endpoint: Endpoint, facts: Facts, key: str) -> Mapping[str, Examina
     return found | probed(endpoint, further, key)
 
 
-def probed(endpoint: Endpoint, workloads: Sequence[Workload], key: str) -> dict[str, Examination]:
-    """Return what a probe sees in each of these containers, by id."""
-    seen = side_by_side(lambda each: _probed(endpoint, each, key), workloads)
+def probed(
+    endpoint: Endpoint, workloads: Sequence[Workload], key: str, *, is_urgent: bool = False
+) -> dict[str, Examination]:
+    """Return what a probe sees in each of these containers, by id. See `helper_containers.run` for `is_urgent`."""
+    seen = side_by_side(lambda each: _probed(endpoint, each, key, is_urgent=is_urgent), workloads)
     return {each.id: found for each, found in zip(workloads, seen, strict=True)}
+
+
+def stand_by(endpoint: Endpoint, workloads: Sequence[Workload], key: str) -> None:
+    """Start the probes that an urgent call of `probed` will need."""
+    for workload in workloads:
+        with suppress(EngineError):
+            if (container := endpoint.inventory.inspect(workload.id)) is not None and container.state == "running":
+                body = _request(endpoint, workload, container, standby=True)
+                helper_containers.launch(endpoint.engine, probe_name(workload.id, key), body)
+
+
+def probe_name(container_id: str, key: str) -> str:
+    return f"fleetwarden-probe-users-{container_id[:12]}-{key[-8:]}"
+
+
+def _request(endpoint: Endpoint, workload: Workload, container: Container, *, standby: bool = False) -> Json:
+    job = {"shared_network": container.shares_ports, "folders": [each.destination for each in workload.mounts]}
+    return helper_containers.joining(endpoint.engine, container.id, "users", job | {"standby": standby})
 
 
 def side_by_side[A, B](work: Callable[[A], B], items: Sequence[A]) -> list[B]:
@@ -43,16 +63,14 @@ def side_by_side[A, B](work: Callable[[A], B], items: Sequence[A]) -> list[B]:
         return list(pool.map(work, items))
 
 
-def _probed(endpoint: Endpoint, workload: Workload, key: str) -> Examination:
+def _probed(endpoint: Endpoint, workload: Workload, key: str, *, is_urgent: bool) -> Examination:
     """A container that does not run has no connections, and so nothing to show."""
     try:
         container = endpoint.inventory.inspect(workload.id)
         if container is None or container.state != "running":
             return Examination()
-        job = {"shared_network": container.shares_ports, "folders": [each.destination for each in workload.mounts]}
-        body = helper_containers.joining(endpoint.engine, container.id, "users", job)
-        name = f"fleetwarden-probe-users-{container.id[:12]}-{key[-8:]}"
-        facts, failure = helper_containers.run(endpoint.engine, name, body, PROBE_S)
+        name, body = probe_name(container.id, key), _request(endpoint, workload, container)
+        facts, failure = helper_containers.run(endpoint.engine, name, body, PROBE_S, is_urgent=is_urgent)
         if not failure and "peers" in facts:
             return _examination(endpoint, container, facts)
     except EngineError as error:

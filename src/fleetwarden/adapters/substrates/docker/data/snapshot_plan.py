@@ -24,15 +24,15 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.protection import decision
 from fleetwarden.domain.protection.facts import Facts
-from fleetwarden.domain.protection.layout import Examination
+from fleetwarden.domain.protection.layout import Examination, Workload
 from fleetwarden.domain.protection.record import Cause, Protection, Treatment, place, server_name
 from fleetwarden.domain.releases.applications import Member, application_of
 from fleetwarden.domain.releases.versions import SNAPSHOT, takes_copy
 from fleetwarden.domain.rollout_state import Rollout, Task
+from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.reservations import has_begun
 from fleetwarden.domain.rollouts.snapshots import PUT_BACK, Occasion, snapshot_id
-
-EXAMINE = " examine"
+from fleetwarden.domain.rollouts.views import Precheck
 
 
 class SnapshotPlan:
@@ -44,9 +44,9 @@ class SnapshotPlan:
     def __init__(
         self, operation: Operation, background: Background, rollout: Rollout, replicas: Sequence[Replica]
     ) -> None:
-        self._operation, self._background, self._rollout, self._replicas = operation, background, rollout, replicas
+        self._operation, self._rollout, self._replicas = operation, rollout, replicas
         self._endpoint, self._key, request = operation.endpoint, operation.call.key, operation.call.request
-        self._was_examining = background.running(self._key, EXAMINE)  # asked first, since its result is read below
+        self._was_examining = background.running(self._key, Precheck.DATABASES)  # asked before its result is read
         self._own, self._service, application = replicas[0].settled, operation.call.service, application_of(request)
         self.deploys = request.kind == Kind.DEPLOY
         restores = SNAPSHOT in request.params or bool(application and application.stops_for_s)
@@ -147,6 +147,7 @@ class SnapshotPlan:
             facts = replace(
                 facts,
                 leads=lead == self._service.name,
+                is_led=bool(application.stops_for_s) and lead not in ("", self._service.name),
                 uncopied=facts.uncopied or (None if application.stops_for_s else Cause.NO_STOP),
                 is_declared_elsewhere=any(each.declares_copies for each in application.members),
                 copied_by_others=tuple(self._folders_of(others)) if application.stops_for_s else (),
@@ -189,31 +190,29 @@ class SnapshotPlan:
         key, found = self._endpoint.examined.get(self._operation.spec.selector, ("", {}))
         return found if key == self._key else None
 
-    def examines(self) -> bool:
-        """Probe the application for its servers and their users, unless that is done. Return whether it is under way.
+    @property
+    def examination_state(self) -> JobState:
+        """How far the probe of the application for its servers and their users has got.
 
         A deploy first waits for any action on a linked container, and probes again if one has been replaced since.
         """
         if self._was_examining:
-            return True
+            return JobState.RUNNING
         if not self._needs_examination():
-            return False
+            return JobState.ENDED
         facts, known, acting = self._facts, self.examined, self._endpoint.in_action()
         if self.deploys and any(not acting.isdisjoint(each.selectors) for each in decision.to_examine(facts)):
-            return True
-        if known is not None and known.keys() <= facts.host.by_id.keys():
-            return False
+            return JobState.RUNNING
+        return JobState.ENDED if known is not None and known.keys() <= facts.host.by_id.keys() else JobState.ABSENT
 
-        def examine() -> str:
-            found: Mapping[str, Examination] = {}
-            try:
-                found = examination.examined(self._endpoint, replace(facts, examined={}), self._key)
-            finally:
-                self._endpoint.examined[self._operation.spec.selector] = self._key, found
-            return ""
-
-        self._background.begin(self._key, EXAMINE, examine, quick_s=0)
-        return True
+    def examine(self) -> str:
+        """Make that probe, which is slow."""
+        found: Mapping[str, Examination] = {}
+        try:
+            found = examination.examined(self._endpoint, replace(self._facts, examined={}), self._key)
+        finally:
+            self._endpoint.examined[self._operation.spec.selector] = self._key, found
+        return ""
 
     def _needs_examination(self) -> bool:
         """A deploy that takes no copy still looks for servers to ask about, unless its settings are the answer."""
@@ -224,12 +223,20 @@ class SnapshotPlan:
         is_answered = self._facts.uncopied in (Cause.SWITCHED_OFF, Cause.REVERSIBLE)
         return not is_answered if self.deploys else self._facts.uncopied is None
 
+    @property
+    def _servers(self) -> list[Workload]:
+        names = set(map(server_in, self.paths)) - {""}
+        return [each for each in self._facts.host.project_of(self._facts.own) if each.service in names]
+
+    def stand_by(self) -> None:
+        """Start the probes of `examine_servers_again` beforehand."""
+        examination.stand_by(self._endpoint, self._servers, self._key)
+
     def examine_servers_again(self) -> None:
         """Probe the servers just before their stop. Raises Refused if one has got another user meanwhile."""
         names = tuple(filter(None, map(server_in, self.paths)))
         facts = replace(self._facts, known_servers=names, uncopied=None, declared=(), is_declared_elsewhere=False)
-        servers = [each for each in facts.host.project_of(facts.own) if each.service in names]
-        found = examination.probed(self._endpoint, servers, self._key)
+        found = examination.probed(self._endpoint, self._servers, self._key, is_urgent=True)
         for each in decision.protection(replace(facts, examined=found)).places:
             if each.name in map(server_name, names) and each.treatment is not Treatment.COPIED:
                 raise Refused(f"{each.name} is no longer its own: {each.cause}")

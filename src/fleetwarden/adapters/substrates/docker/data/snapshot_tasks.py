@@ -43,6 +43,7 @@ from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
 LOCATE = "locate"  # the first container of a check
+AWAITED_S = 5.0
 ROOM_HELD: Micros = 1_800 * SECOND  # after the copy, so that it also covers the watch
 
 
@@ -65,6 +66,7 @@ class SnapshotTasks:
         self._block = operation.call.service.rollout.snapshot or SnapshotBlock()
         self._first = plan.task or Task.COPY  # the task that the check precedes
         self._copies, self._puts_back = self._first is Task.COPY, PUT_BACK in rollout.evidence
+        self._reports: dict[Task, copier.Report] = {}
         self._ways_on = "to update it without a copy, set rollout.snapshot: off"
         if not self._deploys:
             self._ways_on = "to roll back without a copy, add --no-copy"
@@ -86,8 +88,7 @@ class SnapshotTasks:
     def protection(self) -> Protection:
         """The plan's record, with what the locator and the copier have found."""
         record = self._plan.record_with(self._neighbours.aliases() if self._helpers[LOCATE] else {})
-        ended = (task for task in Task if (helper := self._helpers[task]) is not None and helper.state == "exited")
-        for task in ended:
+        for task in (each for each in Task if self._run_of(each).state is JobState.ENDED):
             record = record.with_findings(self._report(task).left_out)
         return record
 
@@ -121,7 +122,8 @@ class SnapshotTasks:
         if Task.CHECK not in self._rollout.tasks:
             is_located = self._run_of(LOCATE).state is JobState.ENDED
             return self._copies and is_located and runs[Task.CHECK].state is JobState.ABSENT
-        return self._deploys and runs[Task.COPY].state is JobState.ENDED
+        is_over = bool(self._rollout.replaced) or self._rollout.halt is not None
+        return self._deploys and is_over and runs[Task.COPY].state is JobState.ENDED
 
     def _rejecting_server(self) -> str:
         """Return a server that has had another image since the snapshot, and has exited on the restored files."""
@@ -138,8 +140,10 @@ class SnapshotTasks:
         return {task: self._endpoint.inventory.inspect(self._name(task)) for task in (*Task, LOCATE)}
 
     def _report(self, task: Task) -> copier.Report:
-        helper = self._helpers[task]
-        return copier.Report() if helper is None else copier.report_of(self._engine, helper.id)
+        if task not in self._reports:
+            helper = self._helpers[task]
+            self._reports[task] = copier.Report() if helper is None else copier.report_of(self._engine, helper.id)
+        return self._reports[task]
 
     def _facts(self, task: Task) -> CopyFacts:
         """Those of the copy that a task makes."""
@@ -149,7 +153,13 @@ class SnapshotTasks:
         self._endpoint.state.record_copy(self._operation.spec.selector, self._id(task), **facts)
 
     def _run_of(self, task: str) -> Run:
-        run = copier.run_of(self._engine, self._helpers[task])
+        helper = self._helpers[task]
+        if task == Task.COPY and helper is not None:
+            if copier.is_standing_by(helper, self._report(Task.COPY)):
+                return Run()
+            if self._report(Task.COPY).done:
+                return Run(state=JobState.ENDED)
+        run = copier.run_of(self._engine, helper)
         holds_update = (
             run.failure and task != Task.RESTORE and self._copies and not (self._deploys and self._block.paths)
         )
@@ -255,9 +265,20 @@ class SnapshotTasks:
     # Starting a task
 
     def run(self, task: Task) -> None:
+        """Start the task's container, or wake the one that stands by. If that does not begin, start another."""
         helper = self._helpers[task]
         if helper is not None and helper.alive:
-            return
+            self._operation.wrote = True
+            if not copier.is_standing_by(helper, self._report(task)) or helper_containers.wake(self._engine, helper.id):
+                return
+        self.start(task)
+
+    def await_copy(self, _operation: Operation) -> None:
+        """Return as soon as the copier has ended, which the engine's events show only later."""
+        with suppress(EngineError):
+            helper_containers.await_fact(self._engine, self._name(Task.COPY), "done", AWAITED_S)
+
+    def start(self, task: Task, *, standby: bool = False) -> None:
         try:
             image = self._block.image or helper_containers.helper_image(self._engine)
             store = snapshot_store.ensure_store(self._engine)
@@ -275,7 +296,7 @@ class SnapshotTasks:
         if task is Task.RESTORE:
             for container in self._locked():
                 self._operation.lock(container)
-        job = replace(self._job(made, folders), target=target, source=source)
+        job = replace(self._job(made, folders), target=target, source=source, standby=standby)
         name = {Task.COPY: "stage", Task.RESTORE: "check_restore"}[made] if task is Task.CHECK else task.value
         mounted = {"store": snapshot_store.STORE} | own_volume | source_volume
         self._start(task, copier.copier_request(image, name, job, mounted, folders, sharing))

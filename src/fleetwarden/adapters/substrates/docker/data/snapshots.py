@@ -9,6 +9,8 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.actions import addresses, hooks, recreate
 from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.actions.operation import Operation
+from fleetwarden.adapters.substrates.docker.client import helper_containers
+from fleetwarden.adapters.substrates.docker.data import examination
 from fleetwarden.adapters.substrates.docker.data.companions import Companions, server_in
 from fleetwarden.adapters.substrates.docker.data.saving import stop_for_snapshot
 from fleetwarden.adapters.substrates.docker.data.snapshot_plan import SnapshotPlan
@@ -22,7 +24,7 @@ from fleetwarden.domain.rollout_state import Rollout, Stage, StoppedContainer, T
 from fleetwarden.domain.rollouts.snapshots import SOURCE, Data
 from fleetwarden.domain.specs.rollout import SnapshotBlock
 
-STOP, START = " stop all", " start databases"
+STOP, START, COPY = " stop all", " start databases", " copy"
 _STEPS = {Verb.START_ALL: "the start of its old replicas", Verb.START_DATABASES: "the start of its database"}
 
 InBackground = Callable[[str, Callable[[Operation], str | None]], None]
@@ -104,7 +106,10 @@ class Snapshots:
         if self.plan.has_data:
             self._operation.evidence[SOURCE] = self.plan.source
         try:
-            if step.verb is Verb.STOP_ALL:
+            if step.verb is Verb.STAND_BY:
+                self._tasks.start(Task.COPY, standby=True)
+                self.plan.stand_by()
+            elif step.verb is Verb.STOP_ALL:
                 in_background(STOP, self._stop)
             elif step.verb is Verb.STOP_DATABASES:
                 self._background.forget(self._key, START)
@@ -116,13 +121,30 @@ class Snapshots:
                 self._start()
             elif step.verb is Verb.RUN_TASK:
                 self._tasks.run(Task(step.job))
-            elif self.plan.has_data:
-                self._tasks.tidy()
+                if step.job == Task.COPY:
+                    in_background(COPY, self._tasks.await_copy)
+            else:
+                self._tidy()
         except NotCalled:
             raise
         except Refused as error:
             what = _STEPS.get(step.verb, "a step of its snapshot")
             raise Refused(f"{what} has failed: {error}", code=SNAPSHOT_FAILED) from error
+
+    def _tidy(self) -> None:
+        """A rollout that has halted before its stop has also left what it had got ready."""
+        if self._rollout.halt is not None and not self._rollout.stopped_at:
+            for replica in self._unreverted(self._unreplaced):
+                self._operation.write(f"/containers/{replica.newest.id}", method="DELETE", v=1)
+        if self._rollout.halt is not None and Verb.STAND_BY in self._rollout.begun_at:
+            for server in self._companions.servers:
+                helper_containers.remove(self._operation.engine, examination.probe_name(server.id, self._key))
+        if self.plan.has_data:
+            self._tasks.tidy()
+
+    def _unreverted(self, replicas: Sequence[Replica]) -> list[Replica]:
+        """Return those that have a new container of this rollout beside their old one."""
+        return [each for each in replicas if each.leftover and each.newest.labels.get(labels.ACTION) == self._key]
 
     def _stop_companions(self, operation: Operation) -> None:
         self.plan.examine_servers_again()
@@ -139,9 +161,9 @@ class Snapshots:
             stop_for_snapshot(operation, container)
 
     def _start(self) -> None:
-        """A failed revert has left a new container, which must not run on the restored data."""
+        """A new container that was created beforehand, or that a revert has left, must not run on this data."""
         replicas = [each for each in self._unreplaced if each.name in self._rollout.stopped]
-        unreverted = [each for each in replicas if each.leftover and each.newest.labels.get(labels.ACTION) == self._key]
+        unreverted = self._unreverted(replicas)
         stopped = [each.container for each in replicas if each not in unreverted]
         for container in stopped:
             recreate.reinstate(self._operation, container)
@@ -150,4 +172,6 @@ class Snapshots:
             recreate.start(self._operation, container.id, addresses.before_stop(self._rollout, container.id))
             self._operation.note(hooks.post_start(self._operation, container))
         for replica in unreverted:
+            if not replica.settled.alive:
+                self._endpoint.ports.expect(self._operation.call.service, replica.settled, replica.settled)
             recreate.revert(self._operation, replica.settled.id, replica.newest.id, restart=True)

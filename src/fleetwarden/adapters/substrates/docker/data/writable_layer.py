@@ -7,10 +7,8 @@ import re
 import tarfile
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from functools import partial
 
 from fleetwarden.adapters.substrates.docker import labels
-from fleetwarden.adapters.substrates.docker.actions.background import Background
 from fleetwarden.adapters.substrates.docker.client.engine import READ_TIMEOUT_S, Engine, EngineError
 from fleetwarden.adapters.substrates.docker.programs.facts import DATABASE_FILE
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -83,13 +81,7 @@ def _digest(engine: Engine, container: str, path: str) -> bytes | None:
     return None
 
 
-def search_layer(engine: Engine, container: Container, background: Background, key: str) -> str | None:
-    """`database_in_layer`, once for the action with this key. None until that has ended, which can take minutes."""
-    for name in (f"{container.id} layer {number}" for number in range(TRIES)):
-        if not background.begun(key, name):
-            background.begin(key, name, partial(database_in_layer, engine, container, SEARCH_S))
-        if background.running(key, name):
-            return None
-        if (risk := background.failure(key, name)) != UNLISTED:
-            return risk
-    return UNLISTED
+def search_layer(engine: Engine, container: Container) -> str:
+    """`database_in_layer`, with a second try. This can take minutes."""
+    risks = (database_in_layer(engine, container, SEARCH_S) for _ in range(TRIES))
+    return next((risk for risk in risks if risk != UNLISTED), UNLISTED)

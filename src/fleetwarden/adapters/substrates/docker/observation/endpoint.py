@@ -12,6 +12,7 @@ from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.compose.compose_files import ComposeFiles
 from fleetwarden.adapters.substrates.docker.compose.named_images import NamedImages
+from fleetwarden.adapters.substrates.docker.compose.project_cache import CACHE
 from fleetwarden.adapters.substrates.docker.observation.checks import ExternalChecks
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.observation.lost_networks import disconnection
@@ -71,8 +72,8 @@ class Endpoint:
         self.state = EndpointState(state_file)
         self.rollouts = RunningRollouts()
         self.checks = ExternalChecks(self.state, clock, environment)
-        self.ports = PortProbes(engine, self.state, clock, lambda: self.inventory, on_change)
-        self.compose = ComposeFiles(environment)
+        self.ports = PortProbes(engine, self.state, clock, lambda: self.inventory, on_change, self._wake_for)
+        self.compose = ComposeFiles(environment, state_file and state_file.parent / CACHE)
         self.named_images = NamedImages(self.compose)
         self.revision_files = RevisionFiles(state_file, clock)
         self.served = ServedRevisions(engine, self.compose, self.revision_files)
@@ -89,7 +90,7 @@ class Endpoint:
         self.examined: dict[str, tuple[str, Mapping[str, Examination]]] = {}  # by selector, with the key of its rollout
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self._with_health, self.state.version_of)
-        self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change)
+        self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change, self.rollouts.wake_for)
         self.departures = Departures(engine, self.inventory, self.state, clock)
         self.removed: dict[str, list[Container]] = {}  # by selector: those of a scale-down that still exist
         self.kept_images = KeptImages(engine, self.state, clock, self.events.tag_epoch)
@@ -103,6 +104,9 @@ class Endpoint:
         self.stopping: set[str] = set()  # the ids of the containers that the plane is stopping or restarting
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
 
+    def _wake_for(self, container: Container) -> None:
+        self.rollouts.wake_for(container.name, container.labels)
+
     def _with_health(self, container: Container) -> Container:
         return self.ports.applied_to(self.checks.applied_to(container))
 
@@ -111,7 +115,7 @@ class Endpoint:
     ) -> Mapping[str, Sequence[Replica]]:
         """The replicas of each selector, in the order of their numbers. With `probe_at`, declared checks run first.
 
-        An action reads its workload alone and is not `observing`, so it always gets the whole list.
+        An action reads its workload alone and is not `observing`, so it gets the whole list unless it is a rollout.
         """
         acting, remembered = self.in_action(), self.state.container_ids()
         self.listed = listed = self._list(selectors, acting, observing=observing)
@@ -156,6 +160,8 @@ class Endpoint:
 
     def _list(self, selectors: Collection[str], acting: set[str], *, observing: bool) -> Sequence[Listed]:
         """Return the engine's containers, by the cheapest read that is fresh enough for these workloads."""
+        if len(selectors) == 1 and (spec := self.rollouts.spec_of(*selectors)) is not None:
+            return self.inventory.list_for_rollout(spec)
         if observing and acting.isdisjoint(selectors) and all(map(self.last.get, selectors)):
             own = [replica.container.id for selector in selectors for replica in self.last[selector]]
             if (listed := self.inventory.list_for_repair(own)) is not None:
@@ -253,7 +259,6 @@ class Endpoint:
             incurable=bool(looping or cut_off or container.state == "restarting") and leftover is None,
             crashed_after_s=typical_s(earlier),
             crashes=min(history.crashes, container.restart_count) if earlier and container.restart_count else None,
-            is_paused_for_copy=not container.alive and self.rollouts.has_paused(container.id),
             resumed=history.resumed_run == container.started_at,
             recycles=restarted_cleanly and any(run.recycled for run in earlier),
         )
@@ -367,7 +372,10 @@ class Endpoint:
                 replicas.append(self.replica(*((new, old) if took_over else (old, new)), acting=acting))
         # Inspections are not simultaneous: of two containers with one name, the older has been removed since.
         named = {each.name: each for each in sorted(single.values(), key=lambda each: each.created_at)}
-        replicas += [self.replica(container, acting=acting) for container in named.values()]
+        for container in named.values():
+            pausing = None if container.alive else self.rollouts.pausing(container.id)
+            replica = Replica.paused_by(pausing, container) if pausing else self.replica(container, acting=acting)
+            replicas.append(replica)
         return sorted(replicas, key=lambda replica: (replica.container.number, replica.container.name))
 
     def _owners(self, container: Container) -> dict[str, Container | None]:

@@ -36,11 +36,21 @@ _SIGINT, _SIGKILL = "2", "9"
 
 
 class EventWatcher:
-    """One thread, started by the first `watch`.  `on_change` receives the name of a service to reconcile."""
+    """One thread, started by the first `watch`.  `on_change` receives the name of a service to reconcile.
+
+    `on_event` receives the name and the labels of a container that has started, ended or changed its health.
+    """
 
     def __init__(
-        self, engine: Engine, inventory: Inventory, state: EndpointState, clock: Clock, on_change: Callable[[str], None]
+        self,
+        engine: Engine,
+        inventory: Inventory,
+        state: EndpointState,
+        clock: Clock,
+        on_change: Callable[[str], None],
+        on_event: Callable[[str, Mapping[str, str]], None] = lambda *_: None,
     ) -> None:
+        self._on_event = on_event
         self._clock = clock
         self._engine = engine
         self._inventory = inventory
@@ -63,9 +73,14 @@ class EventWatcher:
         return self._clock.monotonic() - self._changed_s if self._connected else 0.0
 
     @property
+    def announces(self) -> bool:
+        """Whether the next change would be announced. Podman omits some."""
+        return self._connected and not self._engine.is_podman
+
+    @property
     def quiet(self) -> bool:
-        """Whether nothing has changed lately, and the next change would be announced. Podman omits some."""
-        return self.unchanged_s > QUIET_S and not self._engine.is_podman
+        """Whether nothing has changed lately, and the next change would be announced."""
+        return self.announces and self.unchanged_s > QUIET_S
 
     def image_epoch(self, image: str) -> int:
         """It changes when that image may have, but at most once a minute."""
@@ -79,8 +94,7 @@ class EventWatcher:
     def _due_minute(self, key: str) -> int:
         """The last in which to read again, in case an event was lost. The keys are spread over the hour."""
         minute = int(self._clock.monotonic() // 60)
-        announced = self._connected and not self._engine.is_podman
-        return minute - (minute + crc32(key.encode())) % 60 if announced else minute
+        return minute - (minute + crc32(key.encode())) % 60 if self.announces else minute
 
     def watch(self, services: Mapping[str, str]) -> None:
         """Report changes of these services, given by selector."""
@@ -164,6 +178,8 @@ class EventWatcher:
                 self._changed_s = self._clock.monotonic()
         if kind == "container":
             self._record(event, replayed=replayed)
+            if event["Action"].startswith(("start", "die", "unpause", "health_status")):
+                self._on_event(actor["Attributes"].get("name", ""), actor["Attributes"])
 
     def _record(self, event: Json, *, replayed: bool) -> None:
         action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]

@@ -59,7 +59,9 @@ class PortProbes:
         clock: Clock,
         inventory: Callable[[], Inventory],
         on_change: Callable[[str], None],
+        on_answer: Callable[[Container], None],
     ) -> None:
+        self._on_answer = on_answer
         self._engine, self._state, self._clock, self._inventory = engine, state, clock, inventory
         self.window_s = WINDOW_S  # of a watch, unless its service sets one
         self.polls = PortPolls(on_change)
@@ -86,6 +88,11 @@ class PortProbes:
             return False  # like its predecessors it has opened no port, so that probe would run until its time limit
         self._begin(container, lambda: self._ask(selector, container, confirm_s))
         return container.id in self._running
+
+    def await_probe(self, container: Container) -> None:
+        """Wait for the end of the container's running probe, but not for long, since it may be waiting for a port."""
+        if (running := self._running.get(container.id)) is not None:
+            wait([running], READ_TIMEOUT_S / 2)
 
     def _ask(self, selector: str, container: Container, confirm_s: float) -> None:
         known = self._state.listened(selector)
@@ -131,8 +138,8 @@ class PortProbes:
         is_due = history.port_wait is not None or not (history.listened or container.id in self._answers)
         if container.state == "running" and is_due and is_probed(service):
             self._begin(container, lambda: self._listen(container))
-        elif container.state != "running" and (ending := self._running.get(container.id)) is not None:
-            wait([ending], READ_TIMEOUT_S / 2)  # its helper has ended with it
+        elif container.state != "running":
+            self.await_probe(container)  # its helper has ended with it
         return self._state.history(container.id).listened
 
     def _listen(self, container: Container) -> None:
@@ -257,6 +264,7 @@ class PortProbes:
                 work()
             finally:
                 self._running.pop(container.id).set_result(None)
+                self._on_answer(container)
 
         with self._lock:
             if container.id in self._running:
@@ -280,4 +288,5 @@ class PortProbes:
         )
         if container.shares_ports and body["HostConfig"]["PidMode"] != f"container:{container.id}":
             return {}, "it shares both its network and its processes, so its own sockets are unknown"
-        return helper_containers.run(self._engine, f"fleetwarden-probe-{container.id[:12]}", body, timeout_s)
+        name = f"fleetwarden-probe-{task}-{container.id[:12]}"
+        return helper_containers.run(self._engine, name, body, timeout_s, is_urgent=task == "listen")

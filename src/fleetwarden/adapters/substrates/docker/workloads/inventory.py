@@ -2,7 +2,7 @@
 
 An inspection is reused only while the event stream is connected, no event has named the container, and its list entry
 is the same. A whole list is reused only until the next event, and while the engine confirms every state in it.
-For a repair, the last list is brought up to date from the entries of a few containers.
+For a repair or a rollout, the last list is brought up to date from the entries of a few containers.
 """
 
 import json
@@ -19,6 +19,7 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.last_list import LastList
 
 EXITED_S = 30  # an exited container is inspected again, in case somebody has failed to start it
+WHOLE_LIST_S = 15.0  # how long a rollout goes without the whole list, in case an event was lost
 REREAD_MAX = 32  # entries; a repair that needs more reads the whole list
 _FULL_ID = re.compile("[0-9a-f]{64}")
 _NOT_RUNNING = '{"status": ["created", "restarting", "removing", "paused", "exited", "dead"]}'
@@ -116,6 +117,13 @@ def jobs_among(listed: Iterable[Listed]) -> set[DockerSpec]:
     return jobs
 
 
+def _filters_of(spec: DockerSpec) -> Json:
+    """Return the filters of a list that has the workload's containers, and may have others."""
+    if spec.service:
+        return {"label": [f"{labels.COMPOSE}project={spec.project}", f"{labels.COMPOSE}service={spec.service}"]}
+    return {"name": [spec.container]}
+
+
 _LIST = msgspec.json.Decoder(list[Listed])
 
 
@@ -176,6 +184,26 @@ class Inventory:
             return None
         self._reusable = {}  # no later read may return an older list
         return [fresh.get(entry.id, entry) for entry in entries]
+
+    def list_for_rollout(self, spec: DockerSpec) -> Sequence[Listed]:
+        """Return the last list, with this workload's containers and those that events have named as they are now.
+
+        So a turn of a rollout costs the same however many other containers the engine has.
+        """
+        requested = self._last.begin()
+        entries, changed = self._last.get(age_max_s=WHOLE_LIST_S)
+        asked = set(filter(_FULL_ID.fullmatch, changed))
+        if not (entries and self._caching) or self._engine.is_podman or len(asked) > REREAD_MAX:
+            return self.list()
+        fresh = {entry.id: entry for entry in self._read(filters=json.dumps(_filters_of(spec)))}
+        own = (entry.id for entry in entries if spec in labels.specs_of(entry.name, entry.labels or {}))
+        if unread := sorted(asked.union(own) - fresh.keys()):
+            fresh |= {entry.id: entry for entry in self._read(filters=json.dumps({"id": unread}))}
+        kept = [fresh.pop(each.id, each) for each in entries if each.id in fresh or each.id not in unread]
+        listed = [*fresh.values(), *kept]
+        self._last.keep(requested, listed, is_whole=False)
+        self._reusable = {}  # no later read may return an older list
+        return listed
 
     def _not_serving(self) -> Sequence[Listed]:
         return [*self._read(filters=_NOT_RUNNING), *self._read(filters=_NOT_HEALTHY)]

@@ -16,7 +16,7 @@ class LastList[Entry]:
         self._sequence = count(1)
         self._entries: Sequence[Entry] = ()
         self._requested = 0  # the number of the entries' request
-        self._expires_at = 0.0
+        self._whole_at = 0.0  # when the last whole list arrived
         self._changes: dict[str, int] = {}  # by container id: the number of its latest change
 
     def begin(self) -> int:
@@ -24,11 +24,15 @@ class LastList[Entry]:
         with self._lock:
             return next(self._sequence)
 
-    def keep(self, requested: int, entries: Sequence[Entry]) -> None:
-        """Store the reply to that request, unless a later request's reply is already stored."""
+    def keep(self, requested: int, entries: Sequence[Entry], *, is_whole: bool = True) -> None:
+        """Store the reply to that request, unless a later request's reply is already stored.
+
+        Without `is_whole`, the entries are those of the last list, of which the changed ones were read again.
+        """
         with self._lock:
             if requested > self._requested:
-                self._entries, self._requested, self._expires_at = entries, requested, monotonic() + STREAM_IDLE_S
+                self._entries, self._requested = entries, requested
+                self._whole_at = monotonic() if is_whole else self._whole_at
                 self._changes = {each: number for each, number in self._changes.items() if number > requested}
 
     def changed(self, container_id: str) -> None:
@@ -39,7 +43,7 @@ class LastList[Entry]:
         """Forget the list, and the replies that are still on their way."""
         self.keep(self.begin(), ())
 
-    def get(self) -> tuple[Sequence[Entry], set[str]]:
+    def get(self, age_max_s: float = STREAM_IDLE_S) -> tuple[Sequence[Entry], set[str]]:
         """Return the entries, or none if they have expired, and the ids that have changed."""
         with self._lock:
-            return self._entries if monotonic() < self._expires_at else (), set(self._changes)
+            return self._entries if monotonic() < self._whole_at + age_max_s else (), set(self._changes)

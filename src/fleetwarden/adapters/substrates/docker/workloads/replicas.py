@@ -20,6 +20,7 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.image_versions import own_labels
 from fleetwarden.domain.records import Record
+from fleetwarden.domain.rollout_state import Rollout
 
 
 class Replica(Record):
@@ -42,9 +43,22 @@ class Replica(Record):
     lacks_data: bool = False
     crashed_after_s: float | None = None  # see `ObservedInstance`
     crashes: int | None = None  # see `ObservedInstance`
-    is_paused_for_copy: bool = False  # it is a companion that a rollout has stopped, and will start again
+    quiet_until: Micros = 0  # see `ObservedInstance`
     resumed: bool = False  # see `ObservedInstance`
     recycles: bool = False  # it has repeatedly exited with 0 after serving
+
+    @classmethod
+    def paused_by(cls, rollout: Rollout, container: Container) -> Replica:
+        """Return a companion that the rollout has stopped and will start again. That stop is no outage."""
+        return cls(
+            container=container,
+            leftover=None,
+            cause=ExitCause.INTERRUPTED,
+            status=InstanceStatus.STARTING,
+            detail="stopped while its data is copied or restored with its application",
+            starting_since=rollout.stopped_at,
+            quiet_until=rollout.quiet_until,
+        )
 
     @property
     def never_ready(self) -> bool:
@@ -145,7 +159,8 @@ def _instance(replica: Replica) -> ObservedInstance:
         stopping=replica.container.state == "running" and replica.cause is ExitCause.STOPPED,
         interrupted=replica.interrupted,
         starting_since=replica.starting_since,
-        recovering=(replica.starting_since or 0) > replica.container.started_at,
+        quiet_until=replica.quiet_until,
+        recovering=replica.container.alive and (replica.starting_since or 0) > replica.container.started_at,
         reports_recovery=replica.reports_recovery,
         start_period_s=replica.container.start_period_s,
         resumed=replica.resumed,
