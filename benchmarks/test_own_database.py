@@ -15,7 +15,9 @@ from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES, login_file, real_registry
 
 pytestmark = [pytest.mark.needs("docker"), pytest.mark.needs("registry"), pytest.mark.needs("postgresql")]
-SCALE, ROUNDS = 68, 3  # pgbench's tables take 15 MB for each unit of scale
+MB_OF_SCALE, ROUNDS = 15, 3  # the size of pgbench's tables for each unit of scale
+ONE, TWO = ("web",), ("web", "worker")
+CASES = [(1, TWO, "web"), (1, TWO, "worker"), (68, ONE, "web"), (68, TWO, "worker")]
 SETTINGS = "FLEET_RECONCILER=true\nFLEET_ACTUATOR=docker\nFLEET_DATA_DIR=data\nFLEET_HTTP_PORT=0\n"
 PGBENCH = f"{BIN}/pgbench -h db -U shop"
 RELEASE = f'if test "$LOADS"; then {PGBENCH} --no-vacuum --client=2 --time=3600 postgres & fi; {SERVES}'
@@ -23,19 +25,19 @@ LONGEST_PAUSE = """select extract(epoch from max(pause)) from
 (select mtime - lag(mtime) over (order by mtime) as pause from pgbench_history where mtime > '{}') as pauses"""
 
 
-def project(image, folder, members):
-    """The last member runs pgbench."""
+def project(image, folder, members, measured):
+    """The measured member runs pgbench."""
     ready = {"test": ["CMD", f"{BIN}/pg_isready", "-h", "127.0.0.1"], "interval": "5s", "retries": 60}
     db = {"image": IMAGE, "user": "65534", "command": ["sh", "-c", SERVER], "stop_signal": "SIGINT"}
     db |= {"volumes": [*OF_HOST, f"{folder}:/data"], "healthcheck": ready, "restart": "unless-stopped"}
     member = {"image": image, "volumes": OF_HOST, "restart": "unless-stopped"}
     member |= {"depends_on": {"db": {"condition": "service_healthy"}}, "labels": {"fleetwarden.follow": "digest"}}
-    services = dict.fromkeys(members, member) | {members[-1]: member | {"environment": {"LOADS": "1"}}}
+    services = dict.fromkeys(members, member) | {measured: member | {"environment": {"LOADS": "1"}}}
     return json.dumps({"services": services | {"db": db}})
 
 
-@pytest.mark.parametrize("members", [("web",), ("web", "worker")], ids=len)
-def test_the_downtime_of_an_update(tmp_path, figures, members):
+@pytest.mark.parametrize(("scale", "members", "measured"), CASES)
+def test_the_downtime_of_an_update(tmp_path, figures, scale, members, measured):
     (data := tmp_path / "db").mkdir()
     data.chmod(0o777)
     (tmp_path / "plane").mkdir()
@@ -79,9 +81,10 @@ def test_the_downtime_of_an_update(tmp_path, figures, members):
 
         login_file(tmp_path.joinpath(rig.client["DOCKER_CONFIG"]), registry.host)
         registry.push("shop", "latest", next(versions), RELEASE)
-        (file := tmp_path / "compose.yml").write_text(project(image := f"{registry.host}/shop", data, members))
+        image, file = f"{registry.host}/shop", tmp_path / "compose.yml"
+        file.write_text(project(image, data, members, measured))
         compose_up("--wait", "db")
-        rig.docker("exec", "shop-db-1", *PGBENCH.split(), "--initialize", f"--scale={SCALE}", "postgres")
+        rig.docker("exec", "shop-db-1", *PGBENCH.split(), "--initialize", f"--scale={scale}", "postgres")
         sql("checkpoint")
         os.sync()
         compose_up()
@@ -93,6 +96,7 @@ def test_the_downtime_of_an_update(tmp_path, figures, members):
         assert set(finished(world, "deploy_service")) == {"succeeded"}
         latest = world.json("snapshots", "list", "shop-web")["items"][0]
         assert (latest["complete"], latest["paths"], latest["left_out"]) == (True, ["/@db/data"], {})
-        assert latest["size_bytes"] > 10**9
-    row = {"Members": len(members), "Compose, s": statistics.median(peer), "With a copy, s": statistics.median(own)}
+        assert latest["size_bytes"] > scale * MB_OF_SCALE * 10**6
+    row = {"Tables, MB": scale * MB_OF_SCALE, "Member": f"{members.index(measured) + 1} of {len(members)}"}
+    row |= {"Compose, s": statistics.median(peer), "With a copy, s": statistics.median(own)}
     figures("Snapshots", row | {"More, s": statistics.median(own) - statistics.median(peer), "Longest, s": max(own)})
