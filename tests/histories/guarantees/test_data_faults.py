@@ -69,6 +69,15 @@ def test_output_that_cannot_be_read_in_time_rules_out_no_database_outage():
         assert (builds(world), "its output could not be read" in str(world.get("/approvals"))) == ([], True)
 
 
+def test_a_container_that_is_stopped_for_a_copy_keeps_the_policy_unless_stopped():
+    story = Story(COMPOSE, WITH_SNAPSHOT, (Event(3, "release", "web", 0, "good"),))
+    with SimulatedWorld(story) as world:
+        world.start().begin(story.events[0], Build(2, "good"))
+        wait_until(world, lambda: not world.runs("web"))
+        stopped = [each for each in world.managed.containers if each.state == "exited"]
+        assert {each.policy for each in stopped} == {"unless-stopped"}  # so `docker compose up` needs no plane
+
+
 def test_a_rollback_that_has_begun_its_restore_refuses_an_abort_and_succeeds():
     story = Story(COMPOSE, WITH_SNAPSHOT, (Event(3, "release", "web", 0, "late"),))
     with SimulatedWorld(story) as world:

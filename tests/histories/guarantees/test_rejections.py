@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 
+from fleetwarden.domain.rollouts import snapshot_steps
 from tests.histories.guarantees import messages
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.simulated.world import SimulatedWorld
@@ -74,7 +75,7 @@ def test_a_step_that_is_unsafe_to_give_up_outlasts_five_minutes_of_rejections(ca
 
 @pytest.mark.parametrize(("accepted", "note"), [(False, "It restored its data"), (True, "Its restore was ended by")])
 def test_a_stop_that_keeps_failing_pages_and_is_retried_until_a_person_accepts(accepted, note):
-    story = rejecting(0, "shop-web-1/update", 4)  # the stop before a restore suspends this policy again
+    story = rejecting(0, "shop-web-1/update", 3)  # the stop before a restore suspends this policy again
     story = replace(story, shapes=tuple(replace(each, restart_policy="always") for each in story.shapes))
     story = replace(story, events=(*story.events, *[Event(200, "rollout", "web", 0, "accept")] * accepted))
     with SimulatedWorld(story) as world:
@@ -110,9 +111,10 @@ def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(ca
     assert (bool(write), builds) == (True, {2}), trace
 
 
-def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release():
+def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release(monkeypatch):
+    monkeypatch.setattr(snapshot_steps, "_get_ready", lambda *_: None)  # as in a rollout that 0.6.0 has begun
     by_hand = Event(700, "stop", "queue", 300), Event(720, "rollback", "web"), Event(760, "restore", "web")
-    story = rejecting(2, "/rename shop-queue-1_fleetwarden-old")
+    story = rejecting(2, "/create shop-queue-1")
     write, trace, _ = aborted(story, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
     assert "its stopped replicas were started on the data of another version" in trace
     assert write

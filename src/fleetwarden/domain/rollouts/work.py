@@ -65,7 +65,7 @@ def guarded(before: Rollout, decision: Decision, view: View, situation: Situatio
     if situation.application.stopped:
         return decision
     current = [each for each in view.replicas if each.id == after.replica and not each.leftover]
-    if after.stage is Stage.STOP:
+    if after.stage in (Stage.READY, Stage.STOP):  # so that nothing is prepared long before the stop
         return _unless_busy(decision, before, view.replicas, situation.now, work)
     if after.replacement is not None and before.replacement is None:
         not_begun = replace(after, replacement=None, replacing=before.replacing, data=before.data)

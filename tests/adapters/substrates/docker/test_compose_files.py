@@ -152,6 +152,24 @@ def test_an_update_that_was_planned_before_compose_answered_is_not_proposed(benc
     assert bench.actuator.refusal(stale, service).startswith("not_ready")
 
 
+def test_a_project_is_resolved_once_until_its_files_change(rig, tmp_path, monkeypatch):
+    worker = {"image": IMAGE, "network_mode": "none", "environment": {"PASSWORD": "not-for-the-cache"}}
+    file, runs, config = up(rig, tmp_path, {}, services={"worker": worker}), [], ComposeFiles._config
+    found = list(map(Container.from_inspection, json.loads(rig.docker("inspect", "web-web-1", "web-worker-1"))))
+    monkeypatch.setattr(ComposeFiles, "_config", lambda *given: runs.append(given) or config(*given))
+
+    def resolve(*, writes):
+        files = ComposeFiles(os.environ | rig.client, tmp_path / "cache", writes=writes)
+        eventually(lambda: not any(files.declared(each).pending for each in found))
+        assert [files.declared(each).problem for each in found] == ["", ""]
+        return len(runs)
+
+    assert (resolve(writes=True), resolve(writes=False)) == (1, 1)
+    assert not any(b"not-for-the-cache" in each.read_bytes() for each in (tmp_path / "cache").iterdir())
+    file.write_text(file.read_text() + "\n")
+    assert resolve(writes=False) == 2
+
+
 @pytest.mark.deep
 def test_one_slow_compose_command_does_not_leave_the_old_hash(rig, tmp_path, monkeypatch):
     up(rig, tmp_path, {})

@@ -10,6 +10,7 @@ from fleetwarden.adapters.substrates.docker.observation import events
 from fleetwarden.adapters.substrates.docker.observer import IMAGES_S, DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.revisions.kept_images import CHECK_S, REPOSITORY
 from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.testing import FakeClock
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import container
@@ -65,6 +66,26 @@ def test_a_failure_is_seen_without_its_event(passes, rig, monkeypatch):
     for command, state in (("pause", "paused"), ("unpause", "running"), ("kill", "exited")):
         rig.docker(command, "other")
         eventually(lambda state=state: passes.app() and passes.endpoint.listed[0].state == state)
+
+
+def test_a_turn_of_a_rollout_reads_only_its_workload_and_what_has_changed(passes, bench, rig):
+    passes.settle()
+    endpoint, spec = passes.endpoint, passes.services[0].spec
+
+    def states():
+        endpoint.replicas_of(spec)
+        return {each.name: each.state for each in endpoint.listed}
+
+    states()
+    woken = []
+    endpoint.rollouts.track("key", spec, Rollout(), lambda: woken.append(True))
+    passes.proxy.requests.clear()
+    rig.docker("rm", "--force", "other")
+    container(bench, name="newcomer")
+    eventually(lambda: states() == {"app": "running", "newcomer": "running"})
+    assert (WHOLE_LIST in [path for _, path in passes.proxy.requests], woken) == (False, [])
+    rig.docker("kill", "app")
+    eventually(lambda: woken)
 
 
 def test_a_lost_network_and_a_removal_are_seen(passes, rig):

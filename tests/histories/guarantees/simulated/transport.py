@@ -111,7 +111,7 @@ class Rejection:
 
     def check(self, write, engine):
         now, named = engine.now(), write
-        for container in engine.containers:
+        for container in engine.containers if self._text else ():
             named = named.replace(container.id, container.name)
         counts = self._text in named and "/tag " not in write  # any observation may renew a tag
         self._writes_left -= counts
