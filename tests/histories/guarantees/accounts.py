@@ -63,7 +63,10 @@ class AuditedHistory(History):
             ("approvals", action["approval_id"]) if action["approval_id"] else ("decisions", action["decision_id"])
         )
         evidence = self.world.get(f"/{topic}/{record}")["evidence"]
-        return {"effect": evidence.get("effect", {}), "application": evidence.get("application", {}).get("id")}
+        effect = evidence.get("effect", {})
+        for field in effect.keys() & {"stops", "restores"}:  # a companion has the name of its Compose project too
+            effect[field] = [name.removeprefix("shop-") for name in effect[field]]
+        return {"effect": effect, "application": evidence.get("application", {}).get("id")}
 
     def _running(self, actions, at):
         return [each for each in actions if _time(each["started_at"]) - 1 <= at <= _time(each["finished_at"]) + SLACK_S]
