@@ -67,7 +67,7 @@ def test_an_abort_halts_at_once_and_its_rollback_is_its_callers(site):
     site.write("policy.yml", POLICY + "  - {target: web, source: operator, tier: approval_required, final: true}\n")
     site.command("abort")
     site.until(site.pending, within_s=10)
-    with pytest.raises(Refused, match="local admin requested A-1"):
+    with pytest.raises(Refused, match="local admin has made this request"):
         site.plane.approving.answer(local_admin(), "A-1", decision="approved", reason="checked")
     assert site.records("rollback") == []
 

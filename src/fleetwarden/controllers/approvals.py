@@ -160,7 +160,7 @@ class ApprovalService:
         approval = self._answerable(tx, seq, vote.by)
         if approval.request.requested_by == vote.by and not self_approval:
             raise Refused(
-                "whoever has made a request cannot approve it",
+                f"{vote.by} has made this request and cannot approve it",
                 code="self_approval",
                 hint="ask another approver, or set options.allow_self_approval in the policy",
             )

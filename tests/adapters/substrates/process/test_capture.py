@@ -76,12 +76,13 @@ def test_only_the_end_is_read(
 ) -> None:
     path = tmp_path / "log"
     path.write_bytes(body)
-    assert tail(path, lines, size) == (kept, cut)
+    found, has_more = tail(path, lines, size)
+    assert (tuple(line.text for line in found), has_more) == (kept, cut)
 
 
 def test_a_file_that_cannot_be_read_has_no_lines(tmp_path: Path) -> None:
-    assert tail(tmp_path / "none", 9, 99) == ((), False)
-    assert tail(tmp_path, 9, 99) == ((), False)
+    assert tail(tmp_path / "none", 9, 99) == ([], False)
+    assert tail(tmp_path, 9, 99) == ([], False)
 
 
 def test_a_capture_that_hangs_is_given_up(yard: Yard) -> None:
