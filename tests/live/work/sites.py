@@ -71,7 +71,7 @@ class Compose(Site):
         web |= {"volumes": [f"{each}:{each}:ro" for each in workload.mounts], "environment": workload.env}
         web |= {"cpus": CPUS if workload.port else 1, "stop_grace_period": f"{self.grace_s}s", "restart": "always"}
         if workload.port:
-            check = ["CMD", "nc", "-z", "127.0.0.1", str(workload.port)]
+            check = ["CMD", "wget", "-qO-", f"http://127.0.0.1:{workload.port}/health"]
             web |= {"expose": [workload.port], "healthcheck": {"test": check, "interval": "2s", "start_period": "60s"}}
         network = {"default": {"ipam": {"config": [{"subnet": "10.77.0.0/29"}]}}}
         (file := self.world.folder / "compose.yml").write_text(
