@@ -25,7 +25,9 @@ def test_every_cause_has_a_remedy(cause):
 
 @pytest.mark.parametrize("stage", [stage for stage in Stage if stage is not Stage.PROPOSE])
 def test_policy_is_the_last_check_of_a_stage(stage):
-    assert [check.__name__ for check, stages in CHECKS if stage & stages][-1] == "policy_allows"
+    """Only the wait for work follows it, and that drops the ruling when it blocks."""
+    names = [check.__name__ for check, stages in CHECKS if stage & stages]
+    assert names[names.index("policy_allows") + 1 :] in ([], ["work_finished"])
 
 
 class Orchestrated:
