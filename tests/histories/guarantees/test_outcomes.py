@@ -40,3 +40,15 @@ def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story)
         assert (bool(user.follow("Open the copy with the later writes of web")), user.status) == (True, 200)
         user.open(f"/records/{failure['ref']}")
         assert "queue 2.0 failed" in user.follow("See the incident")
+
+
+def test_a_persons_own_restore_of_an_application_opens_no_incident():
+    with released(SHARED, "good") as (world, _):
+        until(world, lambda: len(world.get("/watches?state=success")["items"]) == 2)
+        assert world.command("rollback", "web", "--with-data", "--reason", "a test")[0] == 0
+        [approval] = pending(world)
+        assert world.command("approvals", "grant", approval["id"], "--reason", "a test")[0] == 0
+        world.wait(300)
+        assert [[run.build.number for run in world.runs(name)] for name in ("web", "queue")] == [[1], [1]]
+        assert world.get("/incidents")["items"] == []
+        assert [each["text"] for _, each in world.messages if "halted" in each["text"]] == []

@@ -71,4 +71,5 @@ def take_turns(tx: Tx, key: str) -> None:
         if isinstance(turn, GoBack):
             watch = watch_of_release(tx, name, turn.part, Source.FOLLOW)
             verdict = WatchVerdict(status=WatchStatus.FAILED, reason=turn.reason, cause=FailureCause.TOGETHER)
-            tx.work.enqueue(step_of(end_watch(tx, watch, verdict), tx.now()))
+            ended = end_watch(tx, watch, verdict, is_news=not turn.is_requested)
+            tx.work.enqueue(step_of(ended, tx.now()))

@@ -69,8 +69,11 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
         )
 
 
-def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
-    """End a running watch, given with its latest probes. Raises Conflict if it has already ended."""
+def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, is_news: bool = True) -> DeployWatch:
+    """End a running watch, given with its latest probes. Raises Conflict if it has already ended.
+
+    Without `is_news`, a failure opens no incident.
+    """
     failed = verdict.status is WatchStatus.FAILED
     follows = failed and watch.on_fail is not OnFail.ESCALATE
     ended = msgspec.structs.replace(
@@ -91,7 +94,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
         if current and current.has_failed and not (current.accepted or tx.faults.assigned([watch.service])):
             escalate_service(tx, watch.service, "failed_watch", ended.reason)
         return ended
-    if failed:
+    if failed and is_news:
         _report_failure(tx, ended, release)
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
         code = Told.WATCH_NOT_VERIFIED if verdict.alert else Told.WATCH_NOT_JUDGED

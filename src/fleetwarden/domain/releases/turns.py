@@ -21,7 +21,7 @@ from fleetwarden.domain.lifecycles import Course, DataState, Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.application_release import Reported
 from fleetwarden.domain.releases.applications import Application, Member
-from fleetwarden.domain.releases.history import Release
+from fleetwarden.domain.releases.history import FailureCause, Release
 from fleetwarden.domain.releases.reports import Progress
 from fleetwarden.domain.releases.versions import INCOMPLETE, MEMBER_FAILED, SUPERSEDED
 from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout, Stage
@@ -55,6 +55,7 @@ class GoBack(Record):
 
     part: Release
     reason: str
+    is_requested: bool = False  # a person restores an application of which no member has failed
 
 
 class Proceed(Record):
@@ -112,7 +113,9 @@ def _go_back(application: Reported, name: str, part: Release) -> GoBack | None:
         return None
     restoring = next((other for other, its in others.items() if its.needs_others), "")
     if restoring and part == own.history.released and not own.went_back_alone(part):
-        return GoBack(part=part, reason=f"{restoring}, which was released with it, goes back to a snapshot")
+        causes = {its.part.cause for its in others.values() if its.part is not None}
+        reason = f"{restoring}, which was released with it, goes back to a snapshot"
+        return GoBack(part=part, reason=reason, is_requested=causes <= {None, FailureCause.TOGETHER})
     gone = next((other for other, its in others.items() if its.has_gone_back), "")
     if gone and own.runs_part and not part.accepted:
         return GoBack(part=part, reason=f"{gone}, which was released with it, has gone back")
