@@ -613,7 +613,7 @@ class ObservedService(Record, gc=False):
     # For such a service: the image that its own files name now, such as its Compose file, or "" if that is unknown.
     named_image: str = ""
     shell_variable: str = ""  # if that image has the default of a variable: how to make the files name the running tag
-    reading_files: bool = False  # those files have changed, and are still being resolved
+    reading_files: bool = False  # its Compose files are still being resolved
     application: str = ""  # identifies its Compose project or Swarm stack
     siblings: tuple[str, ...] = ()  # the selectors of the other workloads there that run its image
     unrun_jobs: tuple[str, ...] = ()  # in a set: those of the awaited jobs of other images that have yet to run

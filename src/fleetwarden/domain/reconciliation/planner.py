@@ -373,6 +373,8 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
         return f"the state of {request.target} is unknown{_because(observed)}"
     if request.kind == Kind.ROLLBACK and request.source == Source.DEPLOY_WATCH and versions.unclear(observed):
         return f"a replica of {request.target} has not reported its version yet"
+    if request.kind == Kind.DEPLOY and observed.reading_files:
+        return f"the Compose files of {request.target} are being read"
     if not request.is_manual and _interrupts_start(request, observed):
         return f"a replica of {request.target} is within its start allowance"
     return None

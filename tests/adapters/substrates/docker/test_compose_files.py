@@ -15,8 +15,9 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import RUN_S, 
 from fleetwarden.adapters.substrates.docker.observation.events import EventWatcher
 from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-from fleetwarden.domain.actions import Evidence, Kind, Revision, Source
+from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.fleet import ServiceStatus
+from fleetwarden.domain.reconciliation.planner import undecidable
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.test_containers import succeeds
 from tests.adapters.substrates.docker.test_revisions import act
@@ -140,16 +141,14 @@ def test_only_the_declared_fields_of_a_health_check_are_kept(bench, rig, tmp_pat
     assert found == {"Test": ["CMD-SHELL", "echo 2"], "Retries": 2, **timing}
 
 
-def test_an_update_that_was_planned_before_compose_answered_is_not_proposed(bench, rig, tmp_path, monkeypatch):
+def test_a_deploy_waits_until_compose_has_answered(bench, rig, tmp_path, monkeypatch):
     up(rig, tmp_path, {})
+    request = bench.call(Kind.DEPLOY, service := bench.service(), version=NEXT_IMAGE).request
     with monkeypatch.context() as slow:
         slow.setattr(compose_files.ComposeFiles, "declared", lambda *_: compose_files._PENDING)
-        early = bench.see(service := bench.service()).unconfirmed
-    eventually(lambda: bench.see(service).unconfirmed == "")  # as by a pass of the reconciler
-    request = replace(bench.call(Kind.DEPLOY, service, version=NEXT_IMAGE).request, source=Source.FOLLOW)
-    assert bench.actuator.refusal(request, service) is None
-    stale = replace(request, evidence=Evidence(facts={"unconfirmed": early}))
-    assert bench.actuator.refusal(stale, service).startswith("not_ready")
+        assert "are being read" in undecidable(request, bench.see(service))
+    eventually(lambda: undecidable(request, bench.see(service)) is None)  # as by a pass of the reconciler
+    assert bench.see(service).unconfirmed == ""
 
 
 def test_a_project_is_resolved_once_until_its_files_change(rig, tmp_path, monkeypatch):

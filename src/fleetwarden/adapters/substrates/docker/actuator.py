@@ -75,7 +75,6 @@ class DockerActuator:
             self._check_request(request, service)
             spec = spec_of(service)
             if not spec.swarm:
-                guards.check_evidence(request)
                 guards.check_containers(request, service, self._observer.endpoint(spec))
             elif (swarm := self._observer.swarm_services.get(service.name)) is not None:
                 guards.check_swarm(request, service, swarm, self._observer.endpoint(spec).engine)

@@ -219,8 +219,8 @@ class DockerFleetObserver:
             observed = endpoint.ports.applied(service, observed, replicas)
             if observed.presence is Presence.STOPPED_BY_OTHER and endpoint.awaits_compose(replicas[0].container):
                 observed = self._unknown(service, "stopped while docker compose up recreates its project", at)
-            if risk := unconfirmed(service, replicas, declared, endpoint):
-                observed = replace(observed, unconfirmed=risk)
+            risk = unconfirmed(service, replicas, declared, endpoint)
+            observed = replace(observed, unconfirmed=risk, reading_files=endpoint.resolving[spec.selector])
             in_doubt = (each.container for each in replicas if each.never_ready or len(services) == 1)
             if any(map(endpoint.needs_volume, in_doubt)):
                 observed = replace(observed, needs_volume=True)
@@ -415,7 +415,7 @@ def _with_image(
         image=image_of_containers(endpoint, replicas),
         named_image=named or "",
         shell_variable=shell_variable(first, named or ""),
-        reading_files=named is None,
+        reading_files=observed.reading_files or named is None,
         application=_application(spec, first.labels.get(f"{COMPOSE}project", "")),
         siblings=siblings(first, endpoint),
         unrun_jobs=unrun_jobs(first, endpoint) if follow.set else (),

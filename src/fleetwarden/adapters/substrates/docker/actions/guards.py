@@ -72,12 +72,6 @@ def check_containers(request: ActionRequest, service: Service, endpoint: Endpoin
         check_other_healer(endpoint, [replica for replica in unhealthy if not replica.container.probed_by_plane])
 
 
-def check_evidence(request: ActionRequest) -> None:
-    """An update that was planned before its Compose files were resolved would require approval for that alone."""
-    if request.source == Source.FOLLOW and UNANSWERED in str(request.evidence.facts.get("unconfirmed", "")):
-        raise Refused(UNANSWERED, code="not_ready")
-
-
 def _check_start_hook(spec: DockerSpec, template: Container, declared: Declared | None) -> None:
     if declared is not None and declared.pending and may_declare_extras(template):
         raise Refused(UNANSWERED, code="not_ready")
