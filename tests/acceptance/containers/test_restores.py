@@ -145,6 +145,7 @@ def test_no_writer_starts_during_a_restore_while_no_plane_runs(world, rig, notes
     names = rig.docker("ps", "--all", "--format={{.Names}}", "--filter=name=shop-").split()
     for name in names:
         assert "locked-by-fleetwarden" in rig.shell([f"docker start {name} 2>&1 || true"], "/")
+    names.remove("shop-worker-1_fleetwarden-new")  # it was created before the stop, and is never needed
     notes.on_data("touch /data/go", aside)
     world.up(until="")
     eventually(lambda: "Console " in world.planes[-1].text)

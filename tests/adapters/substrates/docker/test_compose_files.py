@@ -153,9 +153,9 @@ def test_a_deploy_waits_until_compose_has_answered(bench, rig, tmp_path, monkeyp
 
 def test_a_project_is_resolved_once_until_its_files_change(rig, tmp_path, monkeypatch):
     worker = {"image": IMAGE, "network_mode": "none", "environment": {"PASSWORD": "not-for-the-cache"}}
-    file, runs, config = up(rig, tmp_path, {}, services={"worker": worker}), [], ComposeFiles._config
+    file, runs, run = up(rig, tmp_path, {}, services={"worker": worker}), [], ComposeFiles._run_for
     found = list(map(Container.from_inspection, json.loads(rig.docker("inspect", "web-web-1", "web-worker-1"))))
-    monkeypatch.setattr(ComposeFiles, "_config", lambda *given: runs.append(given) or config(*given))
+    monkeypatch.setattr(ComposeFiles, "_run_for", lambda *given: runs.append(given) or run(*given))
 
     def resolve(*, writes):
         files = ComposeFiles(os.environ | rig.client, tmp_path / "cache", writes=writes)
