@@ -3,6 +3,7 @@
 import pytest
 
 from fleetwarden.domain.incidents.grouping import Group
+from fleetwarden.domain.incidents.lifecycle import notified
 from fleetwarden.domain.incidents.model import (
     Affected,
     Fault,
@@ -91,3 +92,9 @@ def test_the_first_reason_that_applies_gives_the_severity(faults, fields, severi
 def test_a_storm_pages_without_a_fault():
     storms = {"": Breaker(since=at(-3), unhealthy=5, total=9, threshold=5)}
     assert severity_due(incident([], NEW), Group(storms=storms), at(0)) == "critical"
+
+
+@pytest.mark.parametrize(("serving", "severity"), [({"web": at(-70)}, "critical"), ({}, "")])
+def test_an_outage_is_news_after_a_page_that_showed_the_service_as_ready(serving, severity):
+    told = notified(incident(WEB, {"serving": serving}), Group(faults=tuple(WEB)), "critical", at(-65))
+    assert severity_due(told, Group(faults=(fault(**OVERDUE),)), at(0)) == severity

@@ -176,7 +176,7 @@ def notified(incident: Incident, group: Group, severity: str, now: Micros) -> In
         notified_of=news_key(incident.steps),
         notified_unobserved=group.is_unobserved,
         announced=tuple(each.name for each in incident.services if each.failing or each.name in announced_before),
-        relapsed=(),
+        relapsed=tuple(sorted(incident.serving)),
     )
     return _logged(after, now, f"Raised as {severity}")
 

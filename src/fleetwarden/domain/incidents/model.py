@@ -211,7 +211,7 @@ class Incident(Record):
     - `notified_of`: the key of the next step in the last notification.
     - `announced`: the services that were failing at the time of any notification.
     - `serving`: by service, since when it has had a ready replica.
-    - `relapsed`: the services that have served steadily and gone down again since the last notification.
+    - `relapsed`: the services whose next outage is news: they served at the last notification, or steadily since.
     """
 
     seq: int = 0

@@ -228,7 +228,7 @@ def unannounced(incident: Incident, group: Group) -> list[Fault]:
 
 
 def new_outages(incident: Incident, group: Group) -> list[str]:
-    """Return the services that served steadily after the last notification, and now have an overdue outage again."""
+    """Return the services with an overdue outage that served at the last notification, or steadily after it."""
     if incident.notified_at is None:
         return []
     overdue = (fault.service for fault in group.faults if fault.managed and fault.is_overdue)
