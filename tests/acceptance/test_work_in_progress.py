@@ -109,7 +109,7 @@ def test_the_autoscaler_takes_only_idle_replicas_and_says_what_it_waits_for(flee
     explained = " ".join(fleet.world.run("explain", "web").out.split())
     assert "#1 work unknown (the last line of its command's output is not a number" in explained
     assert "#2 busy with 2" in explained
-    assert "fleetwarden scale web 0" in explained
+    assert "fleetwarden scale web 0 --for 1m" in explained
     fleet.work(0, 1, 0)
     at_no_load(lambda: fleet.pids() == {"1": first["1"]})
     fleet.declare(scaling=scaling | {"max": 0})

@@ -38,6 +38,15 @@ def test_the_idle_container_goes_and_finishes_beside_a_scale_up_and_after_the_pl
 
 
 @pytest.mark.deep
+def test_a_command_that_hangs_is_not_started_again(world, rig):
+    project, [name] = rig.compose(replicas=1, probe=False)
+    declare(world, docker={"compose": {"project": project, "service": "web"}}, busy={"command": ["sleep", "999"]})
+    world.up()
+    eventually(lambda: "has not ended" in str(world.ask("/services/web")["instances"]))
+    assert rig.docker("exec", name, "ps").count("sleep 999") <= 2  # an action may read at the same time as a pass
+
+
+@pytest.mark.deep
 def test_a_service_wakes_from_zero_while_its_last_container_still_finishes(world, rig):
     project, [first] = rig.compose(replicas=1, probe=False, command=["sh", "-c", FINISHES])
     keys = {"docker": {"compose": {"project": project, "service": "web"}}}

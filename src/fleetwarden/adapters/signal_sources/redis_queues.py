@@ -69,13 +69,14 @@ class RedisQueues:
         try:
             client = self._connected()
             [keys] = _at_once(client, [("SMEMBERS", "rq:workers")])
-            fields = ("hostname", "pid", "state", "current_job")
+            fields = ("birth", "hostname", "pid", "state", "current_job")
             records = _at_once(client, [("HMGET", key, *fields) for key in keys])
-            return [
-                RqWorker(host.decode(), int(pid), has_job=state == b"busy" or bool(job))
-                for host, pid, state, job in records
+            latest = {  # the record of a killed worker stays for minutes, and its successor may have its pid
+                (host, pid): RqWorker(host.decode(), int(pid), has_job=state == b"busy" or bool(job))
+                for _, host, pid, state, job in sorted(records, key=lambda record: record[0] or b"")
                 if host and pid
-            ]
+            }
+            return list(latest.values())
         except (redis.RedisError, OSError, ValueError) as error:
             raise failure(self._spec.name, error) from error
 

@@ -37,6 +37,7 @@ from fleetwarden.domain.actions import (
     Source,
 )
 from fleetwarden.domain.availability.judgement import is_healthy
+from fleetwarden.domain.busy.readings import cut_notes
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused, Retryable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.identifiers import JsonValue
@@ -390,6 +391,9 @@ class ProposalOperations:
         request = msgspec.structs.replace(
             caller.author.own(request), key=key, reason=reason, holds=True, break_glass=break_glass
         )
+        for seen in filter(None, (self._observations.last_of(each.name) for each in self._members_of(request))):
+            for note in cut_notes(request, seen):
+                request = with_note(request, note)
         if all(caller.may(Role.APPROVER, each.group) for each in self._members_of(request)):
             request = request.with_fact(BY_APPROVER, True)
         if (refusal := self._refusal(request, services[request.target])) is not None:

@@ -34,9 +34,10 @@ from fleetwarden.controllers.runtime.scheduler import TickState
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.names import version_names
 from fleetwarden.controllers.state.symptoms import symptoms_of
-from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind
+from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionExecution, Kind, Source
 from fleetwarden.domain.availability.judgement import judge
 from fleetwarden.domain.availability.symptoms import NO_SYMPTOMS, Symptoms
+from fleetwarden.domain.concerns import Topic
 from fleetwarden.domain.errors import Misconfigured, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import DesiredState, Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.health import DependencyEvidence, FleetHealthEvidence, HealthStatus
@@ -118,6 +119,8 @@ class _Rows:
         self.active = tx.freezes.active()
         self.storms = known_storms(tx)
         self.concerns = further_concerns(tx)
+        busy = (each.subject for each in tx.concerns.open(Topic.WORK_WAITS) if each.actor == Source.FOLLOW)
+        self.busy_updates = {name: update for name in busy if (update := tx.updates.get(name)) is not None}
         self.freezes = [serializers.freeze(freeze) for freeze in self.active]
         opened = tx.outbox.in_state(OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         self.open = {record.request.target: record for record in opened}
@@ -354,6 +357,8 @@ class FleetViews:
         }
         if waiting is not None and (waiting.request.kind, waiting.status) == (Kind.ROLLBACK, ApprovalState.PENDING):
             item["reason"] = f"waiting for approval {waiting.id} of the rollback"
+        elif service.name in rows.busy_updates and item["reason_code"] == "as_declared":
+            item["reason"] = rows.busy_updates[service.name].reason or reason
         _add_names(item, service, rows.version_names.get(service.name, {}))
         if service.scaling_error is not None:
             item["scaling_error"] = plain(service.scaling_error)

@@ -86,7 +86,8 @@ def way_ahead(request: ActionRequest) -> str:
     if request.source == Source.FOLLOW:
         return command_of(Verb.DEPLOY_UPDATE, name)
     if request.kind == Kind.SCALE:
-        return command_of(Verb.SCALE, name, ref=str(params["replicas"]))
+        command = command_of(Verb.SCALE, name, ref=str(params["replicas"]))
+        return f"{command} --for 1m" if request.source == Source.AUTOSCALER else command  # autoscaling then resumes
     if request.kind == Kind.DEPLOY:
         return command_of(Verb.DEPLOY, name, ref=str(params["version"]))
     return command_of(Verb.REQUEST, name, kind=request.kind, replica=str(params.get("replica", "")))

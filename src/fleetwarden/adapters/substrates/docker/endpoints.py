@@ -5,8 +5,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError, Json
+from fleetwarden.adapters.substrates.docker.client.engine import EngineError, Json
 from fleetwarden.adapters.substrates.docker.observation import routes
+from fleetwarden.adapters.substrates.docker.observation.endpoint import Endpoint
 from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
@@ -43,7 +44,7 @@ def _of_batch(observer: DockerFleetObserver, batch: Sequence[Service]) -> Endpoi
     else:
         replicas = endpoint.replicas([spec.selector for spec in specs.values()])
         found = {
-            name: _of_replicas(endpoint.engine, replicas[spec.selector], is_neighbour=is_neighbour)
+            name: _of_replicas(endpoint, replicas[spec.selector], is_neighbour=is_neighbour)
             for name, spec in specs.items()
         }
     if is_neighbour or endpoint.engine.address.startswith("unix:"):
@@ -55,7 +56,7 @@ def _no_page(_port: int, _path: str) -> bytes:
     raise Retryable(_REMOTE)
 
 
-def _of_replicas(engine: Engine, replicas: Sequence[Replica], *, is_neighbour: bool) -> list[ReplicaEndpoint]:
+def _of_replicas(endpoint: Endpoint, replicas: Sequence[Replica], *, is_neighbour: bool) -> list[ReplicaEndpoint]:
     """During a replacement, the old container stands for its replica for as long as it runs."""
     containers = {
         each.name: each.settled if each.settled.state == "running" else each.container
@@ -69,7 +70,7 @@ def _of_replicas(engine: Engine, replicas: Sequence[Replica], *, is_neighbour: b
             ports=partial(_container_ports, container),
             get=partial(_container_page, METRICS, container, is_neighbour=is_neighbour),
             get_json=partial(_container_page, JSON, container, is_neighbour=is_neighbour),
-            run_command=partial(_output, engine, container),
+            run_command=partial(_output, endpoint, container),
             has_process=partial(_container_has, container),
         )
         for name, container in containers.items()
@@ -77,12 +78,23 @@ def _of_replicas(engine: Engine, replicas: Sequence[Replica], *, is_neighbour: b
     ]
 
 
-def _output(engine: Engine, container: Container, command: Sequence[str], timeout_s: float) -> bytes:
+def _output(endpoint: Endpoint, container: Container, command: Sequence[str], timeout_s: float) -> bytes:
+    """The engine cannot end a command that hangs, so no further one begins beside that."""
+    engine, now_s = endpoint.engine, endpoint.clock.monotonic()
     if not engine.acting:
         raise Retryable("a plane that does not act on Docker runs no command in a container")
+    earlier, began_s = endpoint.unended_commands.get(container.id, ("", now_s))
+    if now_s - began_s >= timeout_s:
+        if (engine.find(f"/exec/{earlier}/json") or {}).get("Running"):
+            raise Retryable("its command has not ended since an earlier reading")
+        endpoint.unended_commands.pop(container.id, None)
     body = {"Cmd": list(command), "AttachStdout": True}
     run = engine.write("POST", f"/containers/{container.id}/exec", body, {}, timeout_s)["Id"]
-    return engine.attach(f"/exec/{run}/start", timeout_s)
+    endpoint.unended_commands.setdefault(container.id, (run, now_s))
+    output = engine.attach(f"/exec/{run}/start", timeout_s)
+    if endpoint.unended_commands.get(container.id) == (run, now_s):
+        endpoint.unended_commands.pop(container.id, None)
+    return output
 
 
 def _container_has(container: Container, host: str, _pid: int) -> bool:

@@ -88,6 +88,7 @@ class Endpoint:
         self.sets: dict[str, str] = {}  # by the selector of each service that follows a registry: its set, or ""
         self.layout = KnownLayout(Host(()), None, {}, {})
         self.examined: dict[str, tuple[str, Mapping[str, Examination]]] = {}  # by selector, with the key of its rollout
+        self.unended_commands: dict[str, tuple[str, float]] = {}  # by container: a reading's exec, and when it began
         self._rolling: dict[str, float] = {}  # by selector: until when a replacement counts as in progress
         self.inventory = Inventory(engine, self._with_health, self.state.version_of)
         self.events = EventWatcher(engine, self.inventory, self.state, clock, on_change, self.rollouts.wake_for)
