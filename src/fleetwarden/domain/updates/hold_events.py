@@ -80,7 +80,9 @@ def hold_of_outcome(record: OutboxRecord, outcome: Outcome, history: History, at
     if record.request.kind != Kind.DEPLOY or not digest or outcome.code not in delays:
         return None
     cause, delay = delays[outcome.code]
-    reason = f"on {name}, {outcome.detail[:500]}: see {command_of(Verb.SHOW_EXECUTION, ref=record.id)}"
+    steps = () if record.rollout is None else record.rollout.log  # they follow the cause, and the execution has them
+    failure = outcome.detail.partition(f"; {steps[0]}")[0] if steps else outcome.detail
+    reason = f"on {name}, {failure[:500]}: see {command_of(Verb.SHOW_EXECUTION, ref=record.id)}"
     if cause is HoldCause.NOT_PULLED:
         halt = None if record.rollout is None else record.rollout.halt
         reason = _pull_problem(name, halt.reason if halt is not None else untyped(outcome.detail))
