@@ -104,7 +104,7 @@ def test_the_autoscaler_takes_only_idle_replicas_and_says_what_it_waits_for(flee
         push = ("signals", "push", "test", "web", "--kind=queue", "--unit=items", "--value=0")
         eventually(lambda: fleet.world.run(*push).code == 0 and holds())
 
-    at_no_load(lambda: "waits until" in fleet.view()["reason"])
+    at_no_load(lambda: "waits for the work" in fleet.view()["reason"])
     assert fleet.pids() == {"1": first["1"], "2": first["2"]}
     explained = " ".join(fleet.world.run("explain", "web").out.split())
     assert "#1 work unknown (the last line of its command's output is not a number" in explained
@@ -114,6 +114,7 @@ def test_the_autoscaler_takes_only_idle_replicas_and_says_what_it_waits_for(flee
     at_no_load(lambda: fleet.pids() == {"1": first["1"]})
     fleet.declare(scaling=scaling | {"max": 0})
     at_no_load(lambda: not fleet.pids())
+    assert "has more replicas than its max" in str(fleet.world.ask("/journal?kind=notice"))
 
 
 def test_an_update_replaces_the_idle_replica_first_and_a_repair_does_not_wait(fleet):

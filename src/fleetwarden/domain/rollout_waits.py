@@ -85,7 +85,7 @@ _RULES: Mapping[WaitReason, _Rule] = {
     _R.MEMBER: _Rule(text="waiting for {0} to {1}"),
     _R.STEP_RETRY: _Rule(text="a step has failed, and is retried: {0}"),
     _R.STEP_STALLED: _Rule(text="a step has failed, and is retried: {0}", way_out=WayOut.REMOVE_CAUSE),
-    _R.WORK: _Rule(text="waiting until {1} for the work of {0}"),
+    _R.WORK: _Rule(text="waiting for the work of {0}, with a limit at {1}"),
     _R.WORK_OVERDUE: _Rule(text="still waiting for the work of {0}", way_out=WayOut.PROMOTE),
     _R.PULL: _Rule(text="{0}"),
     _R.RISKS: _Rule(text="{all}", way_out=WayOut.APPROVE),

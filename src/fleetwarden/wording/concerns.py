@@ -44,6 +44,14 @@ ENTRIES: Mapping[str, Entry] = {
     ),
     Found.DRIFT_DECIDED: Entry("the external change is {status}, and needs no decision now ({drift})"),
     Found.WAITS_FOR_WORK: Entry("{service} is still busy, so {change} keeps waiting", "to go ahead now: {command}"),
+    Found.WAITS_FOR_READING: Entry(
+        "{change} keeps waiting for the work of {service}, which cannot be read",
+        "{problem}. To go ahead now: {command}",
+    ),
+    Found.WORK_CUT_FOR_MAX: Entry(
+        "{service} has more replicas than its max, so the scale-down does not wait",
+        "it cuts off the work of {replicas}",
+    ),
     Found.WORK_CUT_OFF: Entry(
         "{service} was still busy after {minutes} minutes, so {change} goes ahead", "it cuts off the work of {replicas}"
     ),

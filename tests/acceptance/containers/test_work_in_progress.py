@@ -66,7 +66,7 @@ def test_swarm_takes_the_task_that_the_plane_has_waited_for(world, rig):
     rig.swarm("web", replicas=2, image=IMAGE)
     declare(world, replicas=1, docker={"swarm": "web"}, busy={"metric": "jobs"})
     world.start([SCRIPT, "run", rig.folder, "fleetwarden", "up"], until="Console ")
-    eventually(lambda: "waits until" in rig.shell(["fleetwarden status web"], world.folder))
+    eventually(lambda: "waits for the work" in rig.shell(["fleetwarden status web"], world.folder))
     assert len(rig.tasks("web")) == 2
     preview = " ".join(rig.shell(["fleetwarden scale web 1 --wait"], world.folder).split())
     assert "it does not wait for the work of web.2 (no reading)" in preview

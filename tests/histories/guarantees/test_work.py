@@ -64,6 +64,14 @@ def test_a_person_who_deploys_a_waiting_update_is_told_what_that_cuts():
         assert "does not wait for the work of shop-media-1 (1 in progress)" in output
 
 
+def test_an_overdue_wait_without_a_reading_gives_the_cause():
+    story = Story(PROCESS, (Shape("web", released_by="file"),), ())
+    with BusyWorld(story, [Episode("web", 0, 9999, "fails")]) as world:
+        release(started(world), "web")
+        world.wait(500)
+        assert ("no answer within 2 s" in texts(world), "still busy" in texts(world)) == (True, False)
+
+
 def test_the_console_shows_the_busy_replica_and_what_a_restart_would_cut():
     with BusyWorld(Story(COMPOSE, (Shape("web", 2),), ()), [Episode("web", 0, 400, "first")]) as world:
         started(world).wait(20)

@@ -41,7 +41,8 @@ def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callab
     for each in (each for each in items if each["reason"] and each["reason"] not in common):
         until = f"; {'next try' if each['state'] == 'error' else 'until'} {shown(each['until'], now)}"
         screen.line()
-        reason = localised(each["reason"], now) + (until if each["until"] else "")
+        adds_time = each["until"] and each["until"] not in each["reason"]
+        reason = localised(each["reason"], now) + (until if adds_time else "")
         screen.line(f"{each['service']}: {words(reason)}", indent=2, tone=UPDATE_TONES.get(update_state(each), ""))
         retries = each.get("verb") in (Verb.CHECK_UPDATES, Verb.CLEAR_QUARANTINE)
         facts = {

@@ -7,7 +7,7 @@ from fleetwarden.controllers.state import concerns
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.busy import waits
-from fleetwarden.domain.busy.readings import FACT, cut_by
+from fleetwarden.domain.busy.readings import FACT, activity_of, cut_by
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
@@ -38,18 +38,20 @@ def work_block(
 
 
 def report_cut(tx: Tx, record: OutboxRecord, service: Service, observed: ObservedService | None) -> None:
-    """Say what an action cuts off that begins because its wait has reached the limit."""
+    """Say what an action cuts off that begins because its wait has reached the limit, or `max` was lowered."""
     request = record.request
     if record.rollout is not None:  # it notes what each of its steps cuts off
         return
-    if observed is None or waits.awaited(request, service) is None:
+    if observed is None:
         return
-    reason = Found.WORK_CUT_OFF.of(
-        service=service.name,
-        minutes=round(waits.limit_s(service) / 60),
-        change=waits.noun_of(request),
-        replicas=cut_by(request, observed),
-    )
+    if waits.awaited(request, service) is not None:
+        minutes, change = round(waits.limit_s(service) / 60), waits.noun_of(request)
+        cut = cut_by(request, observed)
+        reason = Found.WORK_CUT_OFF.of(service=service.name, minutes=minutes, change=change, replicas=cut)
+    elif waits.follows_lowered_max(request, service) and (cut := cut_by(request, observed)):
+        reason = Found.WORK_CUT_FOR_MAX.of(service=service.name, replicas=cut)
+    else:
+        return
     notice = Notice(
         kind=NoticeKind.ROLLOUT,
         reason=reason,
@@ -111,11 +113,15 @@ def _concern(request: ActionRequest, block: Block | None) -> Concern:
     """An overdue update is announced as a held one."""
     is_due = block is not None and block.cause is Cause.WORK_OVERDUE and request.source != Source.FOLLOW
     change, command = waits.noun_of(request), waits.way_ahead(request)
+    words = {"service": request.target, "change": change, "command": command}
+    reason, activity = Found.WAITS_FOR_WORK.of(**words), activity_of(request)
+    if activity is not None and not any(activity.busy.values()):
+        reason = Found.WAITS_FOR_READING.of(problem=activity.caveat, **words)
     return Concern(
         topic=Topic.WORK_WAITS,
         name=_name(request),
         subject=request.target,
-        reason=Found.WAITS_FOR_WORK.of(service=request.target, change=change, command=command),
+        reason=reason,
         occurrence=_occurrence(request),
         due_at=0 if is_due else _NEVER,
         actor=request.source,

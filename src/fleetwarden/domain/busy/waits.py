@@ -18,13 +18,18 @@ def is_wait(block: Block | None) -> bool:
     return block is not None and block.cause in (Cause.WORK, Cause.WORK_OVERDUE)
 
 
+def follows_lowered_max(request: ActionRequest, service: Service) -> bool:
+    is_over = service.scaling is not None and request.evidence.facts.get("total", 0) > service.scaling.max
+    return request.source == Source.AUTOSCALER and is_over
+
+
 def may_wait(request: ActionRequest, service: Service) -> bool:
     """Whether the request is an automatic scale-down, an automatic update or a planned restart."""
-    facts, scaling = request.evidence.facts, service.scaling
+    facts = request.evidence.facts
     if request.dry_run:
         return False
     if request.source == Source.AUTOSCALER:
-        return request.direction == "down" and (scaling is None or facts.get("total", 0) <= scaling.max)
+        return request.direction == "down" and not follows_lowered_max(request, service)
     is_own = request.source == Source.RECONCILER and request.requested_by == Source.RECONCILER
     if not (is_own or request.source == Source.FOLLOW):
         return False
@@ -70,7 +75,8 @@ def block_of(request: ActionRequest, service: Service, since: Micros, now: Micro
     what = describe(activity.busy, activity.busy_count) + (f"; {activity.caveat}" if activity.caveat else "")
     step = f"to go ahead now: {way_ahead(request)}"
     if now < until:
-        reason = f"{noun_of(request)} waits until {rfc3339(until)} for the work of {what}; {step}"
+        limit = "it goes ahead" if service.busy is None else "you are notified"
+        reason = f"{noun_of(request)} waits for the work of {what}, and at {rfc3339(until)} {limit}; {step}"
         return Block(cause=Cause.WORK, reason=reason, service=service.name, kind=request.kind, until=until)
     reason = f"{noun_of(request)} has waited since {rfc3339(since)} for the work of {what}; {step}"
     return Block(cause=Cause.WORK_OVERDUE, reason=reason, service=service.name, kind=request.kind)
