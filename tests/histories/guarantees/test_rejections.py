@@ -113,12 +113,11 @@ def test_an_abort_during_rejections_starts_no_old_replica_on_the_changed_data(ca
 
 def test_a_rollback_does_not_wait_for_a_member_that_has_never_taken_the_release(monkeypatch):
     monkeypatch.setattr(snapshot_steps, "_get_ready", lambda *_: None)  # as in a rollout that 0.6.0 has begun
-    by_hand = Event(700, "stop", "queue", 300), Event(720, "rollback", "web"), Event(760, "restore", "web")
     story = rejecting(2, "/create shop-queue-1")
-    write, trace, _ = aborted(story, "queue", Event(200, "rollout", "queue", 0, "accept"), *by_hand)
+    write, trace, _ = aborted(story, "queue", Event(200, "rollout", "queue", 0, "accept"))
     assert "its stopped replicas were started on the data of another version" in trace
     assert write
-    assert "shop-queue-1 can write to its data too: stop it" in trace
+    assert "can write to its data too" not in trace  # it stops for the restore as a companion
     assert "It restored its data" in trace
 
 
