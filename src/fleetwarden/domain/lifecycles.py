@@ -193,9 +193,9 @@ RELEASE: Lifecycle[Phase] = Lifecycle(
     {
         _P.ROLLING: frozenset({_P.WATCHING, _P.UNVERIFIED, _P.CANCELLED}),
         _P.WATCHING: frozenset({_P.PASSED, _P.UNVERIFIED, _P.FAILED, _P.SUPERSEDED}),
-        _P.UNVERIFIED: frozenset({_P.WATCHING, _P.PASSED}),
-        _P.PASSED: frozenset({_P.UNVERIFIED}),  # these two if another member of its application is taken back
-        _P.KEPT: frozenset({_P.UNVERIFIED}),
+        _P.UNVERIFIED: frozenset({_P.WATCHING, _P.PASSED, _P.FAILED}),
+        _P.PASSED: frozenset({_P.UNVERIFIED, _P.FAILED}),
+        _P.KEPT: frozenset({_P.UNVERIFIED, _P.FAILED}),
         _P.FAILED: frozenset({_P.ROLLED_BACK, _P.KEPT, _P.SUPERSEDED}),
     },
 )

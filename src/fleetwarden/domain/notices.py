@@ -71,6 +71,7 @@ class Told(Code):
     WATCH_OF_ROLLBACK_FAILED = auto()
     WATCH_NOT_VERIFIED = auto()
     WATCH_NOT_JUDGED = auto()
+    CALLED_BACK = auto()
     WATCH_FOLLOWED_UP = auto()
     WATCH_NOT_FOLLOWED_UP = auto()
     # Incidents and alerts

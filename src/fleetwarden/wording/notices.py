@@ -104,6 +104,7 @@ ENTRIES: Mapping[str, Entry] = {
     ),
     Told.WATCH_NOT_VERIFIED: Entry("{service} is not verified after {occasion}", "{why}"),
     Told.WATCH_NOT_JUDGED: Entry("{service} could not be judged after {occasion}", "{why}"),
+    Told.CALLED_BACK: Entry("{service}[ {version:version}] is to go back", "{why}"),
     Told.WATCH_FOLLOWED_UP: Entry("{step}"),
     Told.WATCH_NOT_FOLLOWED_UP: Entry("{failure}, and no action is taken", "{why}"),
     # Incidents and alerts

@@ -3,7 +3,7 @@
 import pytest
 
 from fleetwarden.controllers.admission.gate import AdmissionResult
-from fleetwarden.controllers.state.watch_start import retry_follow_up
+from fleetwarden.controllers.state.rollback_queue import retry_follow_up
 from fleetwarden.domain.actions import Kind, Source, Tier, Verdict
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.identifiers import SECOND
@@ -360,13 +360,13 @@ def test_whoever_dies_between_verdict_and_proposal_proposes_once(world: Watched)
     real = world.bench.watches._follow_up
     died: list[int] = []
 
-    def dies(watch, fence):
+    def dies(failed, fence):
         if len(died) < 2:
-            died.append(watch.seq)
+            died.append(failed.watch.seq)
             if len(died) == 2:
-                real(watch, fence)  # it was proposed, and that was not written down
+                real(failed, fence)  # it was proposed, and that was not written down
             raise KeyboardInterrupt
-        return real(watch, fence)
+        return real(failed, fence)
 
     world.bench.watches._follow_up = dies
     for _ in range(2):

@@ -149,7 +149,7 @@ def _last_rollout(tx: Tx, history: History, observed: ObservedService | None) ->
     if record is not None and failed is not None and not judged_again:
         message = f"{record.request.reason}; {_rollback_result(record, release)}"
         return _Found(state=RolloutState.FAILED, message=message, record=record, watch=_watch_of(tx, failed))
-    if record is not None and (release is None or release.watch_seq is None):
+    if record is not None and (release is None or not (release.watch_seq or release.failure)):
         return _of_action(tx, record, observed)
     if release is None:
         return _Found(state=RolloutState.NONE, message="no rollout is recorded")
@@ -200,7 +200,7 @@ def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed:
         text = in_full(release.failure.reason)
         if record is not None and record.outcome is not None and not (record.outcome.ok or release.ready_at):
             text = in_full(failure_report(record.rollout, record.outcome)) if record.rollout else text
-        message = "; ".join(filter(None, (text, _follow_up(tx, release.rollback, watch))))
+        message = "; ".join(filter(None, (text, _follow_up(tx, release.rollback, release.failure.at, watch))))
         proposing = proposing and tx.now() < release.failure.at + PROPOSAL_WAIT
         return found(state=RolloutState.FAILED, message=message, proposing=proposing)
     if watch is not None and watch.status is WatchStatus.RUNNING:
@@ -219,9 +219,9 @@ def _unless_quarantined(found: _Found, service: Service) -> _Found:
     return found
 
 
-def _follow_up(tx: Tx, rollback: Rollback | None, watch: DeployWatch | None) -> str:
+def _follow_up(tx: Tx, rollback: Rollback | None, failed_at: Micros, watch: DeployWatch | None) -> str:
     if rollback is not None and not rollback.decided:
-        late = watch is not None and tx.now() >= (watch.ended_at or 0) + PROPOSAL_WAIT
+        late = tx.now() >= failed_at + PROPOSAL_WAIT
         return "its rollback is deferred: see fleetwarden explain" if late else "its rollback is about to be proposed"
     if rollback is not None and rollback.approval_seq is not None:
         with suppress(NotFound):  # retention has removed it
@@ -229,7 +229,9 @@ def _follow_up(tx: Tx, rollback: Rollback | None, watch: DeployWatch | None) -> 
             while approval.superseded_by is not None:
                 approval = tx.approvals.get(approval.superseded_by)
             return f"its rollback {_approval_state(approval)}"
-    return "" if watch is None else watch.follow_up
+    if watch is not None:
+        return watch.follow_up
+    return f"no action is taken: {rollback.refusal}" if rollback is not None and rollback.refusal else ""
 
 
 def _approval_state(approval: ActionApproval) -> str:

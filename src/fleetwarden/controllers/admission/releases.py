@@ -14,9 +14,10 @@ from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.application_reports import may_be_kept
 from fleetwarden.controllers.state.application_turns import take_turns
 from fleetwarden.controllers.state.escalations import escalate_service
+from fleetwarden.controllers.state.rollback_queue import queue_next_attempt
 from fleetwarden.controllers.state.symptoms import alerts_against
-from fleetwarden.controllers.state.watch_finish import end_watch
-from fleetwarden.controllers.state.watch_start import GRACE_S, follow_up_again, open_watch
+from fleetwarden.controllers.state.watch_finish import cause_of, end_watch
+from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
 from fleetwarden.domain.actions import Kind, LeaseFence, Revision, Source
 from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.judgement import has_failed, is_healthy
@@ -111,17 +112,16 @@ class ReleaseDetector:
             if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
                 release, need = found
                 if need is _Need.ROLLBACK:
-                    _propose_again(tx, release)
+                    _propose_again(tx, service.name, release)
                 elif need is _Need.INCIDENT and release.failure is not None:
-                    verdicts = tx.watches.these([release.watch_seq or 0]).values()
-                    escalate_service(tx, service.name, "failed_watch", "".join(each.reason for each in verdicts))
+                    escalate_service(tx, service.name, "failed_watch", cause_of(release, _watch_of(tx, release)))
                 else:
                     watch = self._watch(tx, history, release, need, seen[service.name])
                     if need is not _Need.ONE_REVISION and release.origin is Origin.EXTERNAL and not release.watch_seq:
                         _announce(tx, history, release, watch, service, seen[service.name])
 
     def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> DeployWatch:
-        earlier = tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
+        earlier = _watch_of(tx, release)
         previous = _replaced_by(history, release).version
         judges = need is not _Need.RECOVERY
         rolls_back = judges and release.origin is not Origin.ROLLBACK
@@ -149,6 +149,10 @@ class ReleaseDetector:
             reason = "its rollout ended halfway, and left the replicas on different revisions"
             end_watch(tx, watch, WatchVerdict(status=WatchStatus.FAILED, reason=reason, cause=FailureCause.HALTED))
         return watch
+
+
+def _watch_of(tx: Tx, release: Release) -> DeployWatch | None:
+    return tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
 
 
 def _need(
@@ -218,16 +222,13 @@ def _has_lost_rollback(tx: Tx, name: str, release: Release) -> bool:
     return due and not tx.approvals.open_of(name, Kind.ROLLBACK)
 
 
-def _propose_again(tx: Tx, release: Release) -> None:
-    assert release.rollback is not None
-    assert release.watch_seq is not None
-    for watch in tx.watches.these([release.watch_seq]).values():
-        for approval in tx.approvals.open_of(watch.service, Kind.ROLLBACK):
-            if approval.status is ApprovalState.GRANTED:
-                return
-            if approval.request.source == Source.DEPLOY_WATCH:
-                withdraw(tx, approval, "its release has failed again", None)
-        follow_up_again(tx, watch)
+def _propose_again(tx: Tx, name: str, release: Release) -> None:
+    for approval in tx.approvals.open_of(name, Kind.ROLLBACK):
+        if approval.status is ApprovalState.GRANTED:
+            return
+        if approval.request.source == Source.DEPLOY_WATCH:
+            withdraw(tx, approval, "its release has failed again", None)
+    queue_next_attempt(tx, name, release)
 
 
 def _is_abandoned(tx: Tx, release: Release, service: Service) -> bool:

@@ -32,8 +32,8 @@ from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
 from fleetwarden.controllers.state.remedies import begin_remedy
+from fleetwarden.controllers.state.rollback_queue import retry_follow_up
 from fleetwarden.controllers.state.versions import restorable
-from fleetwarden.controllers.state.watch_start import retry_follow_up
 from fleetwarden.controllers.state.work_waits import report_cut, waiting_since
 from fleetwarden.domain.actions import (
     ActionApproval,

@@ -13,7 +13,7 @@ from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.state.intents import DEADLINE_S
-from fleetwarden.controllers.state.watch_start import retry_follow_up
+from fleetwarden.controllers.state.rollback_queue import retry_follow_up
 from fleetwarden.domain.actions import LeaseFence, OutboxRecord, Outcome
 from fleetwarden.domain.errors import Conflict, Fenced, Refused
 from fleetwarden.domain.fleet import ObservedService

@@ -16,8 +16,9 @@ from fleetwarden.controllers.state.authors import goals_reached
 from fleetwarden.controllers.state.capacity import note_allocation
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.intents import DEADLINE_S, record_ended
+from fleetwarden.controllers.state.rollback_queue import retry_follow_up
 from fleetwarden.controllers.state.versions import note_version
-from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial, retry_follow_up
+from fleetwarden.controllers.state.watch_start import begin_watch, fail_rollout, is_watched, on_trial
 from fleetwarden.domain.actions import ExecutionState, Kind, OutboxRecord, Outcome
 from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service

@@ -13,7 +13,7 @@ from fleetwarden.controllers.admission.gate import charge
 from fleetwarden.controllers.execution.settlement import end_record
 from fleetwarden.controllers.state import concerns
 from fleetwarden.controllers.state.intents import approval_withdrawn
-from fleetwarden.controllers.state.watch_start import requeue_rollback
+from fleetwarden.controllers.state.rollback_queue import requeue_rollback
 from fleetwarden.domain.actions import ActionDecision, Outcome
 from fleetwarden.domain.concerns import Concern, Found, Topic, opening
 from fleetwarden.domain.errors import Conflict, Misconfigured

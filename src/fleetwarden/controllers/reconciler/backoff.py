@@ -13,7 +13,7 @@ from fleetwarden.controllers.admission.context import PolicyInputs
 from fleetwarden.controllers.admission.gate import DeferralCheck
 from fleetwarden.controllers.reconciler.failed_revisions import rollback_before
 from fleetwarden.controllers.state.hosts import profile_of
-from fleetwarden.controllers.state.watch_start import had_no_effect
+from fleetwarden.controllers.state.rollback_queue import had_no_effect
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord, Source
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.fleet import InstanceStatus, ObservedService, Service

@@ -4,14 +4,16 @@ This module opens a record, stores its course, and calls members back. A running
 their own turns.
 """
 
+from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.application_reports import reported
-from fleetwarden.controllers.state.watch_finish import end_watch
-from fleetwarden.controllers.state.watch_start import follow_up_again, step_of, watch_of_release
-from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Source
+from fleetwarden.controllers.state.rollback_queue import queue_next_attempt, queue_rollback
+from fleetwarden.controllers.state.watch_finish import end_watch, notify_failure
+from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.lifecycles import Course, Phase
+from fleetwarden.domain.notices import Told
 from fleetwarden.domain.releases.application_release import ApplicationRelease, Reported, key_of
 from fleetwarden.domain.releases.applications import Application, Member, application_of
-from fleetwarden.domain.releases.history import AHEAD, FailureCause
+from fleetwarden.domain.releases.history import AHEAD
 from fleetwarden.domain.releases.turns import GoBack, next_turn
 from fleetwarden.domain.watches.watch import WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
@@ -50,17 +52,16 @@ def _ask_again(tx: Tx, application: Reported, rollback: ActionRequest) -> None:
     """Let a person's restore overrule the answers that the other members' rollbacks have had, such as a rejection."""
     if not (rollback.is_manual and application.reports[rollback.target].is_restoring):
         return
-    parts = (each.part for each in application.others(rollback.target).values() if each.part and each.part.runs)
-    failed = (each for each in parts if each.phase is Phase.FAILED and not each.undecided)
-    if decided := [each.watch_seq for each in failed if each.watch_seq and each.rollback]:
-        for watch in tx.watches.these(decided).values():
-            follow_up_again(tx, watch)
+    for name, report in application.others(rollback.target).items():
+        part = report.part
+        if part and part.runs and part.phase is Phase.FAILED and part.rollback and not part.undecided:
+            queue_next_attempt(tx, name, part)
 
 
 def take_turns(tx: Tx, key: str) -> None:
-    """Store the course of the release with this id, and fail its part on each member that has to go back.
+    """Store the course of the release with this id, and call back each member that has to go back.
 
-    That failure gives the member a rollback of its own, under its own policy. Call this whenever a member has moved.
+    Call this whenever a member has moved.
     """
     if (application := reported(tx, key)) is None or application.record.course is Course.FORWARD:
         return
@@ -69,7 +70,15 @@ def take_turns(tx: Tx, key: str) -> None:
     for name in application.reports:
         turn = next_turn(application, name, tx.now())
         if isinstance(turn, GoBack):
-            watch = watch_of_release(tx, name, turn.part, Source.FOLLOW)
-            verdict = WatchVerdict(status=WatchStatus.FAILED, reason=turn.reason, cause=FailureCause.TOGETHER)
-            ended = end_watch(tx, watch, verdict, is_news=not turn.is_requested)
-            tx.work.enqueue(step_of(ended, tx.now()))
+            _call_back(tx, name, turn)
+
+
+def _call_back(tx: Tx, name: str, turn: GoBack) -> None:
+    """Give the member a rollback of its own, under its own policy. Its watch ends without a verdict."""
+    watch = tx.watches.running(name)
+    if watch is not None and watch.seq == turn.part.watch_seq:
+        end_watch(tx, watch, WatchVerdict(status=WatchStatus.REPLACED, reason=turn.reason))
+    releases.called_back(tx, name, turn.part.number, turn.reason)
+    queue_rollback(tx, name, turn.part)
+    if not turn.is_requested:
+        notify_failure(tx, name, "critical", Told.CALLED_BACK.of(service=name, version=turn.part.name, why=turn.reason))

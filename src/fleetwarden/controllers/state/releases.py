@@ -83,6 +83,10 @@ def recalled(tx: Tx, service: str) -> None:
     _change(tx, service, progression.recalled)
 
 
+def called_back(tx: Tx, service: str, number: int, reason: str) -> None:
+    _change(tx, service, lambda history: progression.called_back(history, number, reason, tx.now()))
+
+
 def rollback_began(tx: Tx, service: str, number: int, rollback: Rollback) -> None:
     _change(tx, service, lambda history: progression.rollback_began(history, number, rollback))
 
@@ -95,8 +99,8 @@ def rollback_accepted(tx: Tx, service: str) -> None:
     _change(tx, service, progression.rollback_accepted)
 
 
-def rollback_lost(tx: Tx, watch: DeployWatch) -> None:
-    _change(tx, watch.service, lambda history: watch_events.rollback_lost(history, watch))
+def rollback_lost(tx: Tx, service: str, number: int) -> None:
+    _change(tx, service, lambda history: progression.rollback_lost(history, number))
 
 
 def rollback_rejected(tx: Tx, service: str) -> None:

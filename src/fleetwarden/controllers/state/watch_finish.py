@@ -13,7 +13,7 @@ from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
-from fleetwarden.domain.identifiers import show_id
+from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.incidents.situation import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
@@ -69,11 +69,8 @@ class FollowUpResult(Step, frozen=True, kw_only=True):
         )
 
 
-def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, is_news: bool = True) -> DeployWatch:
-    """End a running watch, given with its latest probes. Raises Conflict if it has already ended.
-
-    Without `is_news`, a failure opens no incident.
-    """
+def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
+    """End a running watch, given with its latest probes. Raises Conflict if it has already ended."""
     failed = verdict.status is WatchStatus.FAILED
     follows = failed and watch.on_fail is not OnFail.ESCALATE
     ended = msgspec.structs.replace(
@@ -94,13 +91,12 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict, *, is_news: boo
         if current and current.has_failed and not (current.accepted or tx.faults.assigned([watch.service])):
             escalate_service(tx, watch.service, "failed_watch", ended.reason)
         return ended
-    if failed and is_news:
+    if failed:
         _report_failure(tx, ended, release)
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
         code = Told.WATCH_NOT_VERIFIED if verdict.alert else Told.WATCH_NOT_JUDGED
-        notify_watch(
-            tx, ended, "warning", code.of(service=ended.service, occasion=_occasion(ended), why=verdict.reason)
-        )
+        reason = code.of(service=ended.service, occasion=_occasion(ended), why=verdict.reason)
+        notify_failure(tx, ended.service, "warning", reason, watch=ended)
     return ended
 
 
@@ -123,7 +119,7 @@ def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None
         escalate_service(tx, watch.service, RELAPSE, watch.reason)
     else:
         severity = "critical"
-    notify_watch(tx, watch, severity, reason)
+    notify_failure(tx, watch.service, severity, reason, watch=watch)
     if watch.kind == Kind.RESTART and watch.action_seq is not None:
         escalate(tx, tx.outbox.get(watch.action_seq), Outcome(ok=False, detail="down again within its watch"))
 
@@ -153,9 +149,20 @@ def describe_failure(watch: DeployWatch, release: Release | None = None) -> Reas
     """Return the beginning of a notice, which says what has failed."""
     version = (release.name if release else watch.version) if watch.changes_version and watch.version else ""
     if release is not None and (release.halted or release.cause is FailureCause.ABORTED):
-        ending = _ENDINGS.get(release.cause, release.ending)
-        return Told.RELEASE_ENDED.of(service=watch.service, version=version, ending=ending)
+        return describe_ending(watch.service, version, release)
     return Told.FAILED_AFTER.of(service=watch.service, version=version, occasion=_occasion(watch))
+
+
+def describe_ending(service: str, version: str, release: Release) -> Reason:
+    """Return the beginning of a notice about a release that has ended without a verdict on its revision."""
+    return Told.RELEASE_ENDED.of(service=service, version=version, ending=_ENDINGS.get(release.cause, release.ending))
+
+
+def cause_of(release: Release, watch: DeployWatch | None) -> str:
+    """Return the words for why a release has failed. `watch` has given the verdict, if any has."""
+    if watch is not None:
+        return watch.reason
+    return "" if release.failure is None else str(release.failure.reason.args.get("text", ""))  # it was called back
 
 
 def _occasion(watch: DeployWatch) -> str:
@@ -168,24 +175,30 @@ def _occasion(watch: DeployWatch) -> str:
     return f"its {action_phrase(watch.kind, {})}"
 
 
-def notify_watch(tx: Tx, watch: DeployWatch, severity: str, reason: Reason, *, awaits: int | None = None) -> None:
-    """Write a notice that cites the watch.
+def notify_failure(
+    tx: Tx, service: str, severity: str, reason: Reason, *, watch: DeployWatch | None = None, awaits: int | None = None
+) -> None:
+    """Write a notice about a change that has gone wrong, citing the watch that has found so, if any.
 
     The notice itself never pages. For the severity `critical`, it escalates the service instead, and the service's
     incident decides whether a person is needed.
     """
-    action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
-    counts = {"looks": watch.made, "usable": watch.usable, "healthy": watch.healthy}
     notice = Notice(
         kind=NoticeKind.WATCH,
         reason=reason,
         actor="deploy_watch",
-        subject=watch.service,
+        subject=service,
         severity="error" if severity == "critical" else severity,
-        ref=f"watch {watch.id}",
+        ref="" if watch is None else f"watch {watch.id}",
         awaits="" if awaits is None else show_id("A", awaits),
-        facts={"watch": watch.id, **action, "status": watch.status.value, **counts},
+        facts={} if watch is None else _facts_of(watch),
     )
     sentence = tx.journal.notify(notice)
     if severity == "critical":
-        escalate_service(tx, watch.service, "failed_watch", sentence)
+        escalate_service(tx, service, "failed_watch", sentence)
+
+
+def _facts_of(watch: DeployWatch) -> dict[str, JsonValue]:
+    action = {} if watch.action_seq is None else {"action": show_id("X", watch.action_seq)}
+    counts = {"looks": watch.made, "usable": watch.usable, "healthy": watch.healthy}
+    return {"watch": watch.id, **action, "status": watch.status.value, **counts}

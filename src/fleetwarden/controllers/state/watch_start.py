@@ -1,8 +1,7 @@
-"""Start a watch in the transaction that settles its action, and retry rollbacks that had no effect.
+"""Start a watch in the transaction that settles its action.
 
 If the observation behind a repair shows the watched replicas down, the running watch fails; otherwise the new watch
-takes over a version under evaluation.  A rollback without effect is requeued under a new key a few times, then
-notified.
+takes over a version under evaluation.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,7 +19,6 @@ from fleetwarden.domain.releases.revisions import DEFINITION, releases_edit, to_
 from fleetwarden.domain.releases.versions import (
     ABORTED,
     CHECK_FAILED,
-    IMAGE_MISSING,
     JOB_FAILED,
     MEMBER_FAILED,
     NOT_UP,
@@ -305,44 +303,6 @@ def _fail(tx: Tx, watch: DeployWatch, probe: Probe) -> None:
         last_at=probe.at,
     )
     end_watch(tx, seen, down_verdict(probe))
-
-
-PULL_AGAIN: Micros = 60 * SECOND
-
-
-def had_no_effect(record: OutboxRecord) -> bool:
-    """Whether the action never started, was cut short, could not pull its image, or was later settled as failed."""
-    if record.state is OutboxState.ABANDONED:
-        return record.approval_seq is None  # a grant is retried until it expires
-    superseded = record.outcome is not None and failed_by(record.outcome, SUPERSEDED)
-    return record.state is OutboxState.FAILED and (record.settled_by != "" or superseded or _pull_failed(record))
-
-
-def _pull_failed(record: OutboxRecord) -> bool:
-    return record.outcome is not None and record.outcome.code == IMAGE_MISSING
-
-
-def retry_follow_up(tx: Tx, record: OutboxRecord) -> None:
-    """Requeue the watch's follow-up if this rollback had no effect. Runs in the transaction that ends the record."""
-    if had_no_effect(record):
-        requeue_rollback(tx, record.request, delay=PULL_AGAIN if _pull_failed(record) else 0)
-
-
-def requeue_rollback(tx: Tx, request: ActionRequest, delay: Micros = 0) -> None:
-    """Requeue the follow-up behind a watch's rollback request, since no pass would propose it again."""
-    if request.kind != Kind.ROLLBACK or request.source != Source.DEPLOY_WATCH:
-        return
-    release = tx.releases.of(request.target).of_rollback(request.key)
-    if release is not None and release.watch_seq is not None:
-        for watch in tx.watches.these([release.watch_seq]).values():
-            follow_up_again(tx, watch, delay)
-
-
-def follow_up_again(tx: Tx, watch: DeployWatch, delay: Micros = 0) -> None:
-    """Queue the follow-up of a failed watch again, so that its rollback is proposed under a new key."""
-    releases.rollback_lost(tx, watch)
-    tx.watches.follow_again(watch.seq)
-    tx.work.enqueue(step_of(watch, tx.now() + delay))
 
 
 def watch_of_release(tx: Tx, service: str, release: Release, source: Source) -> DeployWatch:

@@ -1,4 +1,4 @@
-"""Follow up a failed watch: hand it to the rollback of its release, or to the scale-back of its replica count."""
+"""Follow up a failed change: hand it to the rollback of its release, or to the scale-back of its replica count."""
 
 from msgspec.structs import replace
 
@@ -6,18 +6,18 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.watch_finish import FollowUpResult
-from fleetwarden.controllers.watches.failed_watch import AGAIN_S, FailedWatch
+from fleetwarden.controllers.watches.failed_change import AGAIN_S, FailedChange
 from fleetwarden.controllers.watches.rollback import RollbackFollowUp
 from fleetwarden.controllers.watches.scale_back import ScaleBackFollowUp
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, Mode
-from fleetwarden.domain.watches.watch import DeployWatch, OnFail
+from fleetwarden.domain.watches.watch import OnFail
 from fleetwarden.ports.configuration import ConfigurationSource
-from fleetwarden.ports.stores import Store, Tx
+from fleetwarden.ports.stores import Store
 
 
 class WatchFollowUp:
-    """Checks that the plane may act on a failed watch's service, observes the service, and runs the right follow-up."""
+    """Checks that the plane may act on the service of a failed change, observes it, and runs the right follow-up."""
 
     def __init__(
         self,
@@ -33,15 +33,10 @@ class WatchFollowUp:
         self._rollbacks = rollbacks
         self._scale_backs = scale_backs
 
-    def step(self, watch: DeployWatch, fence: LeaseFence) -> Step:
-        """Run a failed watch's follow-up, or reschedule it. Raises StoreUnavailable or Fenced."""
-
-        def read(tx: Tx) -> tuple[FailedWatch, Fleet]:
-            release = tx.releases.of(watch.service).of_watch(watch.seq)
-            files = effective_configuration(tx, self._configuration.current(), [watch.service])
-            return FailedWatch(watch=watch, release=release, now=tx.now()), files.fleet
-
-        failed, fleet = self._store.read(read)
+    def step(self, failed: FailedChange, fence: LeaseFence) -> Step:
+        """Run a failed change's follow-up, or reschedule it. Raises StoreUnavailable or Fenced."""
+        files = self._configuration.current()
+        fleet = self._store.read(lambda tx: effective_configuration(tx, files, [failed.service])).fleet
         step = self._step(failed, fleet, fence)
         is_retry = step.after_s is not None
         if is_retry or failed.release is None or failed.release.rollback is None:
@@ -50,9 +45,9 @@ class WatchFollowUp:
         result = step if isinstance(step, FollowUpResult) else FollowUpResult(after_s=None, note=step.note)
         return replace(result, key=failed.release.rollback.key)
 
-    def _step(self, failed: FailedWatch, fleet: Fleet, fence: LeaseFence) -> Step:
+    def _step(self, failed: FailedChange, fleet: Fleet, fence: LeaseFence) -> Step:
         """Run the scale-back or the rollback. Retry or escalate instead if the plane cannot act on the service."""
-        name = failed.watch.service
+        name = failed.service
         if fleet.error:
             return Step.later(AGAIN_S, f"the registry cannot be read: {fleet.error}")
         service = fleet.services.get(name)
@@ -63,6 +58,6 @@ class WatchFollowUp:
         seen = self._observations.look_at(service)
         if seen is None:
             return failed.retry(AGAIN_S, f"{name} cannot be observed now")
-        if failed.watch.on_fail is OnFail.SCALE_BACK:
+        if failed.watch is not None and failed.watch.on_fail is OnFail.SCALE_BACK:
             return self._scale_backs.step(failed, service, seen, fence)
         return self._rollbacks.step(failed, service, seen, fence)

@@ -1,4 +1,4 @@
-"""Follow up a failed watch of a release: read the facts, ask `rollback_decision.decide`, and propose its rollback.
+"""Follow up a failed release: read the facts, ask `rollback_decision.decide`, and propose its rollback.
 
 The proposal goes through the gate and is keyed by the release, so it is idempotent after a crash. If there is nothing
 to roll back to, or policy denies the rollback, only a notification is sent.
@@ -18,7 +18,8 @@ from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.application_reports import covering_approval
 from fleetwarden.controllers.state.rollback_facts import rollback_facts
-from fleetwarden.controllers.watches.failed_watch import AGAIN_S, BUSY_S, HELD_S, FailedWatch
+from fleetwarden.controllers.state.watch_finish import cause_of
+from fleetwarden.controllers.watches.failed_change import AGAIN_S, BUSY_S, HELD_S, FailedChange
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
 from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.databases import all_dependencies, database_is_healthy
@@ -80,8 +81,8 @@ class RollbackFollowUp:
         self._harmless_changes = harmless_changes
         self._captures = captures or CaptureCollector({})
 
-    def step(self, failed: FailedWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
-        """Decide on the rollback of the watch's release, and act on that decision."""
+    def step(self, failed: FailedChange, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
+        """Decide on the rollback of the failed release, and act on that decision."""
         release = failed.release
         if release is None or release.rollback is None:
             return failed.escalate("its release is no longer on record")
@@ -148,7 +149,7 @@ class RollbackFollowUp:
     def _policy(self, tx: Tx, service: Service) -> PolicyContext:
         return PolicyInputs(self._configuration).open(tx, [service.name])
 
-    def _request(self, watch: DeployWatch, facts: Facts, target: Target) -> ActionRequest:
+    def _request(self, watch: DeployWatch | None, facts: Facts, target: Target) -> ActionRequest:
         """Build the request for the rollback to `target`. If the rollback requires approval, `_propose` adds why."""
         service, seen, rollback = facts.service, facts.seen, facts.release.rollback
         assert rollback is not None
@@ -161,7 +162,7 @@ class RollbackFollowUp:
             request = with_application(request, facts.members.application)
         return with_impact(request, service, seen)
 
-    def _propose(self, failed: FailedWatch, facts: Facts, decision: RollBack, fence: LeaseFence) -> Step:
+    def _propose(self, failed: FailedChange, facts: Facts, decision: RollBack, fence: LeaseFence) -> Step:
         """Send the rollback to the gate, unless no actuator can execute it or a freeze has to end first."""
         request = decision.applied_to(self._request(failed.watch, facts, decision.target))
         if (refusal := self._refusal(request, facts.service)) is not None:
@@ -186,12 +187,12 @@ def _policy_answer(policy: PolicyContext, request: ActionRequest) -> PolicyAnswe
     return PolicyAnswer.SETTLED
 
 
-def _reason(watch: DeployWatch, facts: Facts, target: Target) -> str:
+def _reason(watch: DeployWatch | None, facts: Facts, target: Target) -> str:
     """Return the reason of the request: how the release failed, why the target is trusted, and what else changes."""
     release = facts.release
-    ending = "was halted" if release.halted else f"failed watch {watch.id}"
-    cause = watch.reason[:300]
-    reason = f"version {watch.version or 'unversioned'} {ending} ({cause}), and {target.reason}"
+    ending = "was halted" if watch is None or release.halted else f"failed watch {watch.id}"
+    cause = cause_of(release, watch)[:300]
+    reason = f"version {release.revision.version or 'unversioned'} {ending} ({cause}), and {target.reason}"
     others = facts.members.beside(facts.service.name)
     if others and release.cause is not FailureCause.TOGETHER:
         reason = prose(reason, f"it takes back {listed(others)} too")
@@ -205,7 +206,7 @@ def data_caveat(facts: Facts) -> str:
     return DATA_STAYS if facts.data is DataEffect.KEEPS or leaves_data(facts.service, facts.seen) else ""
 
 
-def _step_after(failed: FailedWatch, facts: Facts, decision: RollBack, admission: Admission) -> Step:
+def _step_after(failed: FailedChange, facts: Facts, decision: RollBack, admission: Admission) -> Step:
     """Return the follow-up's result for the gate's answer."""
     description = f"the rollback to {decision.target.name}"
     if admission.answer is AdmissionResult.BUSY:

@@ -8,7 +8,7 @@ from fleetwarden.controllers.autoscaler.intent_batch import ScaleProposal, Write
 from fleetwarden.controllers.autoscaler.intent_writer import IntentWriter
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.runtime.worker import Step
-from fleetwarden.controllers.watches.failed_watch import AGAIN_S, HELD_S, FailedWatch
+from fleetwarden.controllers.watches.failed_change import AGAIN_S, HELD_S, FailedChange
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source
 from fleetwarden.domain.contract.lifecycle import IntentOperation, SignalSummaryRef
 from fleetwarden.domain.contract.records import RollbackPolicy
@@ -32,9 +32,10 @@ class ScaleBackFollowUp:
         self._writer = writer
         self._acting = acting
 
-    def step(self, failed: FailedWatch, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
+    def step(self, failed: FailedChange, service: Service, seen: ObservedService, fence: LeaseFence) -> Step:
         """Propose the count from before the failed change, once the cooldown of that change has passed."""
         watch, scaling = failed.watch, service.scaling
+        assert watch is not None
         if scaling is None or scaling.controller_mode != "native" or watch.from_replicas is None:
             return failed.escalate(f"the count of {service.name} is no longer autoscaled by this plane")
         count = max(scaling.min, min(watch.from_replicas, scaling.max))
@@ -105,7 +106,7 @@ def _as_signal(watch: DeployWatch) -> SignalSummaryRef:
     )
 
 
-def _step_after(failed: FailedWatch, description: str, written: WriteResult) -> Step:
+def _step_after(failed: FailedChange, description: str, written: WriteResult) -> Step:
     """Return the follow-up's result for the intent writer's answer."""
     if written.answer in (WriteStatus.ACCEPTED, WriteStatus.PROPOSED, WriteStatus.SAME):
         intent = "" if written.row is None else f" as {written.row.id}"

@@ -15,10 +15,12 @@ from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.runtime.worker import Step, retry_later
 from fleetwarden.controllers.state import releases
 from fleetwarden.controllers.state.desired import effective_configuration
+from fleetwarden.controllers.state.rollback_queue import had_no_effect, queue_rollback, retry_follow_up
 from fleetwarden.controllers.state.symptoms import alerts_against
-from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_watch
-from fleetwarden.controllers.state.watch_start import WORK_KIND, had_no_effect, retry_follow_up
+from fleetwarden.controllers.state.watch_finish import PENDING, FollowUpResult, end_watch, notify_failure
+from fleetwarden.controllers.state.watch_start import WORK_KIND
 from fleetwarden.controllers.watches.baselines import SignalBaselines
+from fleetwarden.controllers.watches.failed_change import FailedChange, number_in
 from fleetwarden.controllers.watches.surroundings import Request, Surroundings
 from fleetwarden.domain.actions import Kind, LeaseFence
 from fleetwarden.domain.availability.outages import RECONNECT, outage_among, recovery_time, restarted_at
@@ -68,7 +70,7 @@ PROBES_AFTER_ROLLOUT = 4
 PORT_PROBE_POLL: Micros = SECOND
 SEVERAL = ", "  # between the versions of a mixture
 
-FollowUp = Callable[[DeployWatch, LeaseFence], Step]
+FollowUp = Callable[[FailedChange, LeaseFence], Step]
 Values = Mapping[str, Mapping[str, Reading]]
 
 
@@ -83,7 +85,7 @@ class WatchDefaults(Record):
 class DeployWatches:
     """Runs the steps of watches.
 
-    `follow_up` handles a watch that has failed. `lease_s` must exceed the duration of the longest batch of steps.
+    `follow_up` handles a change that has failed. `lease_s` must exceed the duration of the longest batch of steps.
     """
 
     def __init__(
@@ -132,9 +134,13 @@ class DeployWatches:
             exhausted = [item for item in items if item.attempts > item.max_attempts]
             for item in exhausted:  # earlier workers crashed on these items, so they are given up without a step
                 self._retry_later(item, "its worker stopped before finishing")
-            self._batch([item for item in items if item not in exhausted], fence)
+            live = [item for item in items if item not in exhausted]
+            rollbacks = [item for item in live if "release" in item.payload]
+            queued = self._batch([item for item in live if item not in rollbacks], fence)
+            for item in rollbacks:
+                self._follow(item, fence)
             done += len(items)
-            if len(items) < BATCH_MAX:
+            if len(items) < BATCH_MAX and not queued:
                 break
         if now >= self._sample_at:
             self._sample(now)
@@ -150,30 +156,29 @@ class DeployWatches:
         self._baselines.record(self._values([service for service, _ in blocks], now))
         self._surroundings.sample(fleet, now)
 
-    def _batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> None:
-        """Step these watches, and follow up the failed ones. If the batch fails, step each watch by itself."""
+    def _batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> int:
+        """Step these watches, and return how many rollbacks that has queued. If the batch fails, step each alone."""
         if not items:
-            return
+            return 0
         try:
-            follow = self._step(items, fence)
+            batch = self._step(items, fence)
         except StoreUnavailable:
             raise  # the items are reclaimed when their leases expire
         except Exception as error:  # one failing item must not block the others
             if len(items) > 1:
                 log.warning("watch batch failed; processing each watch separately", error=str(error))
-                for item in items:
-                    self._batch([item], fence)
-                return
+                return sum(self._batch([item], fence) for item in items)
             if not isinstance(error, FleetError):
                 log.exception("watch step failed", work=items[0].seq)
             self._retry_later(items[0], str(error) or type(error).__name__)
-            return
-        for item, watch in follow:
-            self._follow(item, watch, fence)
+            return 0
+        for item in batch.to_follow:
+            self._follow(item, fence)
+        return batch.rollbacks_queued
 
-    def _step(self, items: Sequence[WorkItem], fence: LeaseFence) -> list[tuple[WorkItem, DeployWatch]]:
-        """Step these watches with one observation and transaction. Return the failures that need a follow-up."""
-        seqs = sorted({seq for seq in map(_watch_seq, items) if seq is not None})
+    def _step(self, items: Sequence[WorkItem], fence: LeaseFence) -> _Batch:
+        """Step these watches with one observation and transaction."""
+        seqs = sorted({seq for item in items if (seq := number_in(item, "watch")) is not None})
         watches, now = self._store.read(lambda tx: (tx.watches.these(seqs), tx.now()))
         files = self._configuration.current()
         names = [watch.service for watch in watches.values()]
@@ -197,11 +202,12 @@ class DeployWatches:
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
 
-        def run(tx: Tx) -> list[tuple[WorkItem, DeployWatch]]:
+        def run(tx: Tx) -> _Batch:
             tx.leases.check(fence)
             fresh = tx.watches.these(seqs)  # a watch may have ended or been replaced during the observation
             batch = _Batch(tx, fleet, seen, values, responses, self._terms, self._baselines, self._surroundings)
-            return batch.run(items, fresh, answered)
+            batch.run(items, fresh, answered)
+            return batch
 
         return self._store.transact("watch_steps", run)
 
@@ -230,10 +236,13 @@ class DeployWatches:
             found[pair.service][pair.signal] = reading
         return found
 
-    def _follow(self, item: WorkItem, watch: DeployWatch, fence: LeaseFence) -> None:
-        """Run the follow-up of a failed watch, and record its result or its next attempt."""
+    def _follow(self, item: WorkItem, fence: LeaseFence) -> None:
+        """Run the follow-up of a failed change, and record its result or its next attempt."""
+        failed = self._store.read(lambda tx: FailedChange.of(tx, item))
+        watch = failed.watch
         try:
-            step = self._follow_up(watch, fence)
+            is_forgotten = watch is None and failed.release is None
+            step = Step.done("its release is no longer on record") if is_forgotten else self._follow_up(failed, fence)
         except StoreUnavailable:
             raise
         except FleetError as error:
@@ -246,12 +255,13 @@ class DeployWatches:
                 retry_follow_up(tx, tx.outbox.get(action_seq))
                 tx.work.again(item.seq, item.token, not_before=tx.now(), error=step.note, count=False)
             elif step.after_s is None:  # the follow-up is finished
-                tx.watches.followed(watch.seq, step.note)
+                if watch is not None and watch.follow_up == PENDING:
+                    tx.watches.followed(watch.seq, step.note)
                 if isinstance(step, FollowUpResult) and step.key:
-                    releases.rollback_decided(tx, watch.service, step.rollback)
+                    releases.rollback_decided(tx, failed.service, step.rollback)
                 if isinstance(step, FollowUpResult) and step.notice:
-                    notify_watch(tx, watch, step.severity, step.notice, awaits=step.approval)
-                tx.work.complete(item.seq, item.token, {"status": watch.status.value, "note": step.note})
+                    notify_failure(tx, failed.service, step.severity, step.notice, watch=watch, awaits=step.approval)
+                tx.work.complete(item.seq, item.token, {"status": WatchStatus.FAILED.value, "note": step.note})
             else:
                 due = tx.now() + int(step.after_s * SECOND)
                 tx.work.again(item.seq, item.token, not_before=due, error=step.note, count=False)
@@ -259,22 +269,21 @@ class DeployWatches:
         self._store.transact("watch_followed", run)
 
     def _retry_later(self, item: WorkItem, error: str) -> None:
-        """Retry a failed step later. After the step's last attempt, end its watch, or refuse the watch's rollback."""
+        """Retry a failed step later. After the step's last attempt, end its watch, or refuse its release's rollback."""
 
         def run(tx: Tx) -> None:
             if retry_later(tx, item, error):
                 return
-            seq = _watch_seq(item)
-            watch = None if seq is None else tx.watches.these([seq]).get(seq)
-            if watch is None:
-                return
-            if watch.status is WatchStatus.RUNNING:
+            failed = FailedChange.of(tx, item)
+            watch, release = failed.watch, failed.release
+            if watch is not None and watch.status is WatchStatus.RUNNING:
                 end_watch(tx, watch, WatchVerdict(status=WatchStatus.UNOBSERVED, reason=f"its steps failed: {error}"))
                 return
-            release = tx.releases.of(watch.service).of_watch(watch.seq)
+            if watch is not None and release is None:
+                release = tx.releases.of(failed.service).of_watch(watch.seq)
             if release and release.rollback:
                 refusal = f"its rollback could not be proposed: {error}"
-                releases.rollback_decided(tx, watch.service, Rollback(key=release.rollback.key, refusal=refusal))
+                releases.rollback_decided(tx, failed.service, Rollback(key=release.rollback.key, refusal=refusal))
 
         self._store.transact("watch_put_off", run)
 
@@ -302,35 +311,43 @@ class _Batch:
         self._baselines = baselines
         self._responses = responses
         self._surroundings = surroundings
+        self.to_follow: list[WorkItem] = []  # of failed watches that have no release to roll back
+        self.rollbacks_queued = 0
         # These two collect the writes that `run` makes in bulk.
         # By the time of their next step: the claim token of each work item, by its seq.
         self._next: dict[Micros, dict[int, int]] = defaultdict(dict)
         # By whether their probe was usable and whether it was healthy: the watches of which only counters change.
         self._same: dict[tuple[bool, bool], list[int]] = defaultdict(list)
 
-    def run(
-        self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch], answered: Collection[str]
-    ) -> list[tuple[WorkItem, DeployWatch]]:
-        """Step each item's watch, and return the failed watches that need a follow-up.
+    def run(self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch], answered: Collection[str]) -> None:
+        """Step each item's watch.
 
         `answered` names the services whose observation has the last word of the port probe.
         """
-        follow = []
         for item in items:
-            watch = watches.get(_watch_seq(item) or 0)
+            watch = watches.get(number_in(item, "watch") or 0)
             if watch is None:
                 self._done(item, "unobserved", "its watch record is missing")
             elif watch.status is WatchStatus.FAILED and watch.follow_up == PENDING:
-                follow.append((item, watch))
+                self._follow_up(item, watch)
             elif watch.status is not WatchStatus.RUNNING:
                 self._done(item, watch.status.value, watch.reason)
             elif (ended := self._step_watch(item, watch, is_answered=watch.service in answered)) is not None:
-                follow.append((item, ended))
+                self._follow_up(item, ended)
         for (usable, healthy), seqs in self._same.items():
             self._tx.watches.tally(Tally(seqs=tuple(seqs), usable=usable, healthy=healthy))
         for due, tokens in self._next.items():
             self._tx.work.again_each(tokens, not_before=due)
-        return follow
+
+    def _follow_up(self, item: WorkItem, watch: DeployWatch) -> None:
+        """Queue the rollback of a failed watch's release. Any other follow-up stays with the watch's own item."""
+        release = self._tx.releases.of(watch.service).of_watch(watch.seq)
+        if release is None or release.rollback is None:
+            self.to_follow.append(item)
+            return
+        queue_rollback(self._tx, watch.service, release)
+        self.rollbacks_queued += 1
+        self._done(item, watch.status.value, watch.reason)
 
     def _step_watch(self, item: WorkItem, watch: DeployWatch, *, is_answered: bool) -> DeployWatch | None:
         """Probe a running watch, and end it or schedule its next step. Return the watch if it needs a follow-up."""
@@ -492,7 +509,7 @@ class _Batch:
                 ready=observed.ready,
                 total=observed.total,
             )
-            notify_watch(self._tx, watch, "warning", reason)
+            notify_failure(self._tx, watch.service, "warning", reason, watch=watch)
             watch = msgspec.structs.replace(watch, findings=msgspec.structs.replace(watch.findings, overdue=True))
         return msgspec.structs.replace(watch, deadline=deadline)
 
@@ -581,12 +598,6 @@ def _progressing(service: Service | None, observed: ObservedService | None, *, u
         return False
     last_start = max((replica.started_at or 0 for replica in observed.instances), default=0)
     return max(0, observed.observed_at - last_start) < limit_s * SECOND
-
-
-def _watch_seq(item: WorkItem) -> int | None:
-    """Return the seq of the work item's watch, or None if the item's payload names no watch."""
-    seq = item.payload.get("watch")
-    return seq if type(seq) is int else None
 
 
 def _same(probe: Probe, other: Probe) -> bool:

@@ -98,7 +98,9 @@ def _take(draft: Draft, message: Message) -> bool:  # noqa: C901, PLR0912 - one 
         case Told.DRIFT_KEPT | Told.DRIFT_OF_AUTOSCALED_COUNT:
             return _drift(draft, message)
         case Told.WATCH_FAILED | Told.WATCH_OF_ROLLBACK_FAILED | Told.WATCH_FOLLOWED_UP | Told.WATCH_NOT_FOLLOWED_UP:
-            return _failed_watch(draft, notice)
+            return _failed_watch(draft, notice) if "watch" in notice.facts else _gets_incidents(draft, notice.subject)
+        case Told.CALLED_BACK:
+            return _called_back(draft, notice.subject)
         case Told.DOWNGRADED_OUTSIDE | Told.RELEASED_OUTSIDE_UNDOING:
             return _join_others(draft, message)
         case Found.CANNOT_POLL:
@@ -242,6 +244,15 @@ def _join_polls(draft: Draft, notice: Notice) -> bool:
             draft.messages[place] = replace(earlier, notice=replace(earlier.notice, reason=joined))
             return True
     return False
+
+
+def _called_back(draft: Draft, service: str) -> bool:
+    """Leave a member that is to go back to its incident. One that was told is told again with its new step."""
+    if not _gets_incidents(draft, service):
+        return False
+    if (incident := draft.told_incident(service)) is not None:
+        draft.wait(Ending.NEW_STEP, service, incident.seq)
+    return True
 
 
 def _failed_watch(draft: Draft, notice: Notice) -> bool:

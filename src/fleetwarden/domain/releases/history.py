@@ -353,10 +353,11 @@ class History(Record, omit_defaults=True):
     def successor(self, release: Release) -> Release | None:
         """Return a later running release that gets its own verdict, so that `release` no longer needs a rollback.
 
-        The later release must have a watch, or come from another tool. A rollback that ended halfway does not count.
+        The later release must have a watch or a failure, or come from another tool. A rollback that ended halfway
+        does not count.
         """
         later = (each for each in self.releases if each.number > release.number and each.runs)
-        judged = (each for each in later if each.watch_seq or each.origin is Origin.EXTERNAL)
+        judged = (each for each in later if each.watch_seq or each.failure or each.origin is Origin.EXTERNAL)
         return next((each for each in judged if not (each.origin is Origin.ROLLBACK and each.partial)), None)
 
     def was_overtaken(self, release: Release) -> bool:

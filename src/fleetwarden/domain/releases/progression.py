@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord, Outcome, Revision, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
-from fleetwarden.domain.identifiers import JsonValue, Micros
+from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import digest_in, parse_reference, same_tag
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.protection.record import Protection
@@ -348,6 +348,37 @@ def reopened(history: History, release: Release) -> History:
 def recalled(history: History) -> History:
     """Record that a person's rollback is about to end the rollout in progress."""
     return history if history.rolling is None else with_release(history, replace(history.rolling, recalled=True))
+
+
+def called_back(history: History, number: int, reason: str, now: Micros) -> History:
+    """Fail a release because its application goes back, and give it a rollback. No watch has given that verdict."""
+    release = history.numbered(number)
+    assert release is not None
+    failed = moved(
+        release,
+        Phase.FAILED,
+        failure=Failure(cause=FailureCause.TOGETHER, at=now, reason=untyped(reason)),
+        rollback=rollback_attempt(history, release, now),
+        watch_seq=None,
+        due=False,
+        alert="",
+    )
+    return replace(with_release(history, failed), unrecovered=True)
+
+
+def rollback_attempt(history: History, release: Release, failed_at: Micros, attempt: int = 0) -> Rollback:
+    """Return an undecided attempt at the release's rollback, with an idempotency key of its own."""
+    key = digest(["rollback", history.service, release.number, failed_at, attempt])
+    return Rollback(key=key.removeprefix("sha256:"), attempt=attempt)
+
+
+def rollback_lost(history: History, number: int) -> History:
+    """Begin the next attempt at the rollback of the release with this number, since the last one had no effect."""
+    release = history.numbered(number)
+    if release is None or release.rollback is None or release.failure is None:
+        return history
+    rollback = rollback_attempt(history, release, release.failure.at, release.rollback.attempt + 1)
+    return with_release(history, replace(release, rollback=rollback))
 
 
 def rollback_began(history: History, number: int, rollback: Rollback) -> History:

@@ -7,7 +7,7 @@ waits for nobody.
     Join      propose the member's deploy
     Wait      its deploy is due later
     Proceed   its deploy or rollback goes on, within the limits that this gives
-    GoBack    fail its part, so that its rollback is proposed
+    GoBack    call its part back, so that its rollback is proposed
     None      nothing
 """
 
@@ -51,7 +51,7 @@ class Join(Record):
 
 
 class GoBack(Record):
-    """Fail the member's part for this reason, although the part itself may work."""
+    """Call the member's part back for this reason, although the part itself may work."""
 
     part: Release
     reason: str

@@ -5,7 +5,6 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Kind, Revision
-from fleetwarden.domain.identifiers import digest
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.releases.edits import added, moved, next_release, with_each, with_failures_closed, with_release
@@ -15,9 +14,8 @@ from fleetwarden.domain.releases.history import (
     History,
     Origin,
     Release,
-    Rollback,
 )
-from fleetwarden.domain.releases.progression import TEXT_MAX
+from fleetwarden.domain.releases.progression import TEXT_MAX, rollback_attempt
 from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
 
 RESUMED_MAX = 3  # further watches of a release whose watch gave no verdict
@@ -84,7 +82,7 @@ def watch_ended(
     if watch.status is WatchStatus.FAILED:
         reason = (watch.failure or untyped(watch.reason)).shortened(TEXT_MAX)
         failure = Failure(cause=_failure_cause(release, watch, verdict), at=now, reason=reason)
-        rollback = Rollback(key=_key(watch, 0)) if rolls_back else None
+        rollback = rollback_attempt(history, release, now) if rolls_back else None
         failed = moved(release, Phase.FAILED, failure=failure, rollback=rollback, alert=verdict.alert)
         return replace(with_release(history, failed), unrecovered=True)
     passed_without_version = watch.status is WatchStatus.SUCCESS and not (watch.version or watch.findings.partial)
@@ -168,21 +166,3 @@ def _after_success(history: History, release: Release) -> History:
         if earlier.phase is Phase.WATCHING:
             history = with_release(history, moved(earlier, Phase.SUPERSEDED, runs=False))
     return with_release(history, release)
-
-
-def rollback_lost(history: History, watch: DeployWatch) -> History:
-    """Begin the next attempt at a rollback, under a new idempotency key, since the last attempt had no effect."""
-    release = history.of_watch(watch.seq)
-    if release is None or release.rollback is None:
-        return history
-    attempt = release.rollback.attempt + 1
-    return with_release(history, replace(release, rollback=Rollback(key=_key(watch, attempt), attempt=attempt)))
-
-
-def _key(watch: DeployWatch, attempt: int) -> str:
-    """Return the idempotency key of an attempt at the rollback after this watch.
-
-    Stored actions carry these keys, so the formula must not change.
-    """
-    named = ["deploy_watch", watch.service, watch.seq, watch.started]
-    return digest([*named, attempt] if attempt else named).removeprefix("sha256:")
