@@ -222,7 +222,7 @@ def test_a_storm_is_one_incident_that_leads_through_the_breaker_and_the_approval
         fleet.substrate.crash(name, 0)
     fleet.run(10)
     [incident], [(severity, summary)] = fleet.incidents(), fleet.messages()
-    assert (incident["kind"], incident["next_steps"][0]["action"], severity) == ("storm", "clear_breaker", "critical")
+    assert (incident["kind"], incident["next_steps"][0]["verb"], severity) == ("storm", "clear_breaker", "critical")
     assert summary.startswith("Storm: 12 services are failing (s00, s01, s02 and 9 more)")
     fleet.plane.components.storms.clear(ADMIN, reason="fixed")
     fleet.run(10)
@@ -349,7 +349,7 @@ def test_a_failed_release_names_its_version_and_its_rollback(fleet):
     fleet.release(rollback="approval_required")
     assert fleet.messages() == [("critical", "shop 1.2 failed, 1 of 2 ready. Approve the rollback to 1.1")]
     [incident] = fleet.incidents()
-    assert [step["action"] for step in incident["next_steps"]] == ["approve", "clear_quarantine"]
+    assert [step["verb"] for step in incident["next_steps"]] == ["grant", "clear_quarantine"]
     assert incident["tried"][0]["text"].startswith("shop: deploy of 1.2 ")
     fleet.approve()
     fleet.run(60)
@@ -386,7 +386,7 @@ def test_a_spent_budget_offers_to_break_glass(fleet):
         ("critical", "web is down, 0 of 1 ready. Its restart budget is spent: break glass to restart it")
     ]
     incident = fleet.incidents()[-1]
-    assert incident["next_steps"][0]["action"] == "break_glass"
+    assert incident["next_steps"][0]["verb"] == "break_glass"
     fleet.write(
         "notify.yml",
         'version: 1\ntargets: {pager: {url: "http://127.0.0.1:9"}}\nroutes: [{severity: critical, to: [pager]}]',
@@ -541,7 +541,7 @@ def test_an_announced_repair_with_an_unknown_outcome_does_not_page_at_once(fleet
     fleet.run(8, passes=("fleet_reconciler", "service_faults", "incidents"))
     fleet.substrate._deliver = lambda call: Delivery(lands=False)
     fleet.run(10)
-    assert fleet.incidents()[0]["next_steps"][0]["action"] == "settle"
+    assert fleet.incidents()[0]["next_steps"][0]["verb"] == "settle"
     assert [entry.severity for entry in fleet.notices() if entry.actor == "incident"] == ["error"]
 
 

@@ -11,7 +11,11 @@ from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.next_steps import Verb, command_of
 from fleetwarden.domain.records import Record
 
-ON_REQUEST_ONLY = "on_request_only"  # the code of an actuator's refusal that does not apply to an operator
+
+class OnRequestOnly(str):
+    """The words of an actuator's refusal that does not apply to an operator's request."""
+
+    __slots__ = ()
 
 
 class Cause(StrEnum):

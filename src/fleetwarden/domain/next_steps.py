@@ -29,10 +29,12 @@ class Verb(StrEnum):
     REQUEST = auto()
     BREAK_GLASS = auto()
     GRANT = auto()
+    GRANT_ALL = auto()  # every approval that an incident's services wait for
     ROLL_BACK = auto()
     ROLL_BACK_WITH_DATA = auto()
     PROMOTE = auto()
     ABORT = auto()
+    ABORT_ROLLBACK = auto()
     ACCEPT = auto()
     RESTART = auto()
     REASSERT = auto()
@@ -62,6 +64,12 @@ class Verb(StrEnum):
     SETTLE = auto()
 
 
+APPROVALS = frozenset({Verb.GRANT, Verb.GRANT_ALL})
+ROLLBACKS = frozenset({Verb.ROLL_BACK, Verb.ROLL_BACK_WITH_DATA, Verb.ABORT})
+PROPOSALS = ROLLBACKS | {Verb.REQUEST, Verb.BREAK_GLASS}  # the steps that policy may deny
+_UNBLOCKING = {Verb.LIFT_FREEZE, Verb.CLEAR_BREAKER, Verb.CLEAR_QUARANTINE, Verb.SETTLE, Verb.REASSERT}
+DECISIONS = APPROVALS | PROPOSALS | _UNBLOCKING  # an incident waits for these steps; any other is only advice
+
 _COMMANDS: Mapping[Verb, str] = {
     Verb.STATUS: "fleetwarden status",
     Verb.EXPLAIN: "fleetwarden explain {service}",
@@ -79,10 +87,12 @@ _COMMANDS: Mapping[Verb, str] = {
     Verb.REQUEST: "fleetwarden action propose {kind} {service}{replica} --reason …",
     Verb.BREAK_GLASS: "fleetwarden action propose {kind} {service}{replica} --break-glass --reason …",
     Verb.GRANT: "fleetwarden approvals grant {ref}",
+    Verb.GRANT_ALL: "fleetwarden approvals list",
     Verb.ROLL_BACK: "fleetwarden rollback {service} --reason …",
     Verb.ROLL_BACK_WITH_DATA: "fleetwarden rollback {service} --with-data --reason …",
     Verb.PROMOTE: "fleetwarden rollout promote {service}",
     Verb.ABORT: "fleetwarden rollout abort {service}",
+    Verb.ABORT_ROLLBACK: "fleetwarden rollout abort {service}",
     Verb.ACCEPT: "fleetwarden rollout accept {service}",
     Verb.RESTART: "fleetwarden restart {service}",
     Verb.REASSERT: "fleetwarden reassert {service}",

@@ -59,7 +59,7 @@ class FleetActuator(Protocol):
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
         """Return why the request can never run here (unsupported kind, wrong host, self target), or None. No I/O.
 
-        The result may begin with a code, as in `on_request_only: it is a job`.
+        Return an `OnRequestOnly` if an operator could still request it.
         """
 
     def actuate(self, call: ActuationCall) -> Outcome:

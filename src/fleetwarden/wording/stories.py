@@ -12,12 +12,13 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Sour
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, seconds
 from fleetwarden.domain.incidents.evidence import cause_and_output
-from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason, Remedy
+from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.agenda import ReportLine, Topic, local_time
 from fleetwarden.domain.messages.lines import Line
 from fleetwarden.domain.messages.model import IncidentFacts
+from fleetwarden.domain.next_steps import APPROVALS
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.policy.approvers import describe_needed
@@ -188,7 +189,7 @@ def _call(facts: IncidentFacts) -> str:
     if facts.approval is not None:
         return _question(facts.approval.request)
     steps = facts.incident.steps
-    if steps and steps[0].action is Remedy.APPROVE:
+    if steps and steps[0].verb in APPROVALS:
         return f"{steps[0].label}?"
     if not (steps or facts.incident.failing):
         return ""

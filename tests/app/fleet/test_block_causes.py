@@ -25,7 +25,7 @@ from fleetwarden.app.autoscaling.busy import BusyReadings
 from fleetwarden.app.storage.operations import Storage
 from fleetwarden.controllers.admission import preconditions
 from fleetwarden.controllers.admission.preconditions import Stage
-from fleetwarden.domain.blocks import CAUSES, Cause
+from fleetwarden.domain.blocks import CAUSES, Cause, OnRequestOnly
 from fleetwarden.domain.busy.readings import Readings
 from fleetwarden.domain.health import FleetHealthEvidence, HealthStatus
 from fleetwarden.domain.identifiers import SECOND, moment
@@ -384,7 +384,7 @@ def plane_is_unhealthy(fleet):
 @scenario(Cause.ON_REQUEST)
 def job_has_failed(fleet):
     fleet.start()
-    fleet.substrate.refusal = lambda request, _: None if request.is_manual else "on_request_only: it is a job"
+    fleet.substrate.refusal = lambda request, _: None if request.is_manual else OnRequestOnly("it is a job")
     fleet.crash()
 
 

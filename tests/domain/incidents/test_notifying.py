@@ -13,10 +13,10 @@ from fleetwarden.domain.incidents.model import (
     NextStep,
     Reason,
     ReleaseState,
-    Remedy,
 )
 from fleetwarden.domain.incidents.notifying import severity_due
 from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.policy.circuit_breaker import Breaker
 from tests.domain.incidents.situations import at
 
@@ -34,13 +34,13 @@ def paged(seconds_ago, **fields):
     return {"notified_at": at(-seconds_ago), "paged_at": at(-seconds_ago), "announced": ("web",)} | fields
 
 
-def step(action):
-    return (NextStep(action=action, label="", command="", ref="A-2"),)
+def step(verb):
+    return (NextStep(verb=verb, label="", command="", ref="A-2"),)
 
 
 WEB, NEW = [fault()], {"opened_at": at(-5)}
 OVERDUE = {"reason": Reason.OVERDUE_OUTAGE}
-ROLL_BACK = paged(60, notified_of="approve:A-1", steps=step(Remedy.ROLL_BACK))
+ROLL_BACK = paged(60, notified_of="grant:A-1", steps=step(Verb.ROLL_BACK))
 ROWS = {
     "a due fault": (WEB, {}, "critical"),
     "a fault that is no page": ([fault(critical=False)], {}, "error"),
@@ -65,10 +65,10 @@ ROWS = {
     ),
     "a reminder": (WEB, paged(4 * 3600), "critical"),
     "a new outage of the same service": ([fault(**OVERDUE)], paged(1, relapsed=("web",)), "critical"),
-    "a new step just after a page": (WEB, paged(59, steps=step(Remedy.APPROVE)), ""),
-    "a new step soon after a page": (WEB, paged(60, steps=step(Remedy.APPROVE)), "error"),
-    "a new step long after a page": (WEB, paged(900, steps=step(Remedy.APPROVE)), "critical"),
-    "a person's own request": ([fault(requested="A-2")], paged(60, steps=step(Remedy.APPROVE)), ""),
+    "a new step just after a page": (WEB, paged(59, steps=step(Verb.GRANT)), ""),
+    "a new step soon after a page": (WEB, paged(60, steps=step(Verb.GRANT)), "error"),
+    "a new step long after a page": (WEB, paged(900, steps=step(Verb.GRANT)), "critical"),
+    "a person's own request": ([fault(requested="A-2")], paged(60, steps=step(Verb.GRANT)), ""),
     "an expired approval": ([fault(release_state=ReleaseState.LEFT_RUNNING)], ROLL_BACK, "error"),
     "a rejected approval": ([fault(release_state=ReleaseState.ROLLBACK_REJECTED)], ROLL_BACK, ""),
     "an approval that a fix has replaced": ([fault(release_state=ReleaseState.FAILED)], ROLL_BACK, ""),

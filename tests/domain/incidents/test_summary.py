@@ -3,10 +3,11 @@ import pytest
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.grouping import Group
 from fleetwarden.domain.incidents.lifecycle import advanced
-from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep, Remedy
+from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep
 from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.next_steps import Verb
 
-APPROVAL = NextStep(action=Remedy.APPROVE, label="Approve the rollback", command="", ref="A-1")
+APPROVAL = NextStep(verb=Verb.GRANT, label="Approve the rollback", command="", ref="A-1")
 
 
 @pytest.mark.parametrize(
@@ -42,4 +43,4 @@ def test_services_that_fail_together_each_keep_their_way_back():
         for name in "abc"
     )
     steps = advanced(Group(faults=faults), 0).steps
-    assert [step.service for step in steps if step.action is Remedy.ROLL_BACK] == ["a", "b", "c"]
+    assert [step.service for step in steps if step.verb is Verb.ROLL_BACK] == ["a", "b", "c"]

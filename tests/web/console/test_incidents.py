@@ -6,7 +6,8 @@ import re
 import pytest
 
 from fleetwarden.app.auth.identity import local_admin
-from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Output, Remedy
+from fleetwarden.domain.incidents.model import Incident, IncidentKind, NextStep, Output
+from fleetwarden.domain.next_steps import DECISIONS, Verb
 from fleetwarden.testing.substrate import Delivery
 from fleetwarden.web.console import formatting
 from tests.web.console.world import outside_details, text_of
@@ -70,7 +71,7 @@ def test_a_storm_is_cleared_and_only_the_requests_shown_are_approved(fleet):
 def test_an_open_breaker_can_be_cleared_even_if_newer_incidents_hide_its_own(fleet):
     fleet.storm(6)
     for _ in range(5):
-        seed(fleet, NextStep(action=Remedy.ROLL_BACK, label="Roll it back", command="", service="web"), failing=1)
+        seed(fleet, NextStep(verb=Verb.ROLL_BACK, label="Roll it back", command="", service="web"), failing=1)
     user = fleet.user("operator")
     assert "The circuit breaker was cleared" in user.press("clear the circuit breaker")
     assert "The circuit breaker is open" not in user.page
@@ -133,22 +134,22 @@ def test_an_unknown_outcome_is_settled_from_the_incident(fleet):
     fleet.substrate._deliver = lambda call: Delivery(lands=False)
     fleet.crash("web", seconds=4)
     user = fleet.user("operator")
-    user.open(seed(fleet, NextStep(action=Remedy.SETTLE, label="Settle it", command="", service="web", ref="X-1")))
+    user.open(seed(fleet, NextStep(verb=Verb.SETTLE, label="Settle it", command="", service="web", ref="X-1")))
     assert "was settled as succeeded" in user.press("It succeeded", reason="checked")
 
 
 @pytest.mark.parametrize(
-    ("action", "kind", "ref", "shown"),
+    ("verb", "kind", "ref", "shown"),
     [
-        (Remedy.PROPOSE, "restart_service", "1", "Restart replica 1 of web?"),
-        (Remedy.PROPOSE, "scale_service", "", "Scale web to 2?"),
-        (Remedy.INSPECT, "", "", "Secrets are masked"),
+        (Verb.REQUEST, "restart_service", "1", "Restart replica 1 of web?"),
+        (Verb.REQUEST, "scale_service", "", "Scale web to 2?"),
+        (Verb.LOGS, "", "", "Secrets are masked"),
     ],
 )
-def test_a_step_leads_to_its_page(fleet, action, kind, ref, shown):
+def test_a_step_leads_to_its_page(fleet, verb, kind, ref, shown):
     fleet.start(web={"replicas": 2})
     user = fleet.user("operator")
-    user.open(seed(fleet, NextStep(action=action, label="the logs", command="", service="web", kind=kind, ref=ref)))
+    user.open(seed(fleet, NextStep(verb=verb, label="the logs", command="", service="web", kind=kind, ref=ref)))
     assert shown in user.follow("the logs")
     assert fleet.calls() == []
 
@@ -158,7 +159,7 @@ def test_a_step_leads_to_its_page(fleet, action, kind, ref, shown):
 )
 def test_the_logs_of_a_version_that_was_undone_are_the_incidents_output(fleet, failed, label, shown):
     fleet.start(web={"version": "1"})
-    step = NextStep(action=Remedy.INSPECT, label="Read its logs", command="", service="web")
+    step = NextStep(verb=Verb.LOGS, label="Read its logs", command="", service="web")
     seed(fleet, step, output=Output(service="web", replica="0", version=failed, lines=("no such column",)))
     (user := fleet.user()).open("/incidents")
     assert shown in user.follow(label)
@@ -166,11 +167,12 @@ def test_the_logs_of_a_version_that_was_undone_are_the_incidents_output(fleet, f
 
 def test_steps_that_no_longer_apply_are_left_out_and_a_merged_incident_leads_on(fleet):
     fleet.start(web={})
-    remedies = [Remedy.INSPECT, *(each for each in Remedy if each is not Remedy.INSPECT)]
-    seed(fleet, *(NextStep(action=each, label="Do `it`", command="", service="web") for each in remedies))
+    verbs = [Verb.LOGS, *(each for each in Verb if each in DECISIONS)]
+    seed(fleet, *(NextStep(verb=each, label="Do `it`", command="", service="web") for each in verbs))
     user = fleet.user()
     assert "was merged into this one" in user.open(seed(fleet, merged_into=1, resolved_at=1))
-    assert re.findall(r'id="step-INC-1-(\w+)', user.page) == ["inspect", "roll_back", "propose", "break_glass"]
+    left = ["logs", "request", "break_glass", "roll_back", "roll_back_with_data", "abort"]
+    assert re.findall(r'id="step-INC-1-(\w+)', user.page) == left
 
 
 def test_a_stop_names_the_dependants(fleet):

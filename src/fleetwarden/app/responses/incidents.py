@@ -3,7 +3,7 @@
 from typing import Literal, NotRequired, TypedDict
 
 from fleetwarden.app.responses.fields import Time
-from fleetwarden.domain.incidents.model import IncidentKind, Remedy
+from fleetwarden.domain.incidents.model import IncidentKind
 from fleetwarden.domain.next_steps import Verb
 
 
@@ -13,13 +13,12 @@ class IncidentStep(TypedDict):
     `verb` says what `command` does, and `record` is the id of the record that it shows, or "".
     """
 
-    action: Remedy
+    verb: Verb
     label: str
     command: str
     service: str
     kind: str
     ref: str
-    verb: Verb | None
     record: str
 
 

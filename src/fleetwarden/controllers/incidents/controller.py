@@ -17,7 +17,8 @@ from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import lifecycle, notifying, summary
 from fleetwarden.domain.incidents.evidence import cause_and_output
 from fleetwarden.domain.incidents.grouping import Group, grouped
-from fleetwarden.domain.incidents.model import Incident, Remedy
+from fleetwarden.domain.incidents.model import Incident
+from fleetwarden.domain.next_steps import APPROVALS
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Reason
@@ -122,7 +123,7 @@ def _notify(tx: Tx, incident: Incident, severity: str, reason: Reason) -> None:
     if incident.notified_at is None:
         return
     step = incident.steps[0] if incident.steps else None
-    approval = step if step is not None and step.action is Remedy.APPROVE else None
+    approval = step if step is not None and step.verb in APPROVALS else None
     closed = incident.resolved_at is not None
     cause, output = cause_and_output(incident)
     notice = Notice(

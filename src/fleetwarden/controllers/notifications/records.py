@@ -15,9 +15,10 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, OutboxReco
 from fleetwarden.domain.failures import Note
 from fleetwarden.domain.fleet import ObservedService, Service, ServiceStatus
 from fleetwarden.domain.identifiers import parse_id
-from fleetwarden.domain.incidents.model import Fault, Incident, Remedy
+from fleetwarden.domain.incidents.model import Fault, Incident
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.model import IncidentFacts
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.reconciliation.overrides import ForeignState
@@ -157,7 +158,7 @@ class StoredRecords:
         """Return an incident with the records behind it."""
         step = incident.steps[0] if incident.steps else None
         approval = None
-        if step is not None and step.action is Remedy.APPROVE and step.ref:
+        if step is not None and step.verb is Verb.GRANT:
             approval = self._tx.approvals.get(parse_id("A", step.ref))
         return IncidentFacts(
             incident=incident,

@@ -35,7 +35,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.work_waits import WorkWaits
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Evidence, Kind, LeaseFence, Source
 from fleetwarden.domain.availability.judgement import judge
-from fleetwarden.domain.blocks import ON_REQUEST_ONLY, Block, Cause
+from fleetwarden.domain.blocks import Block, Cause, OnRequestOnly
 from fleetwarden.domain.busy import waits
 from fleetwarden.domain.fleet import DesiredState, Fleet, Mode, ObservedService, Presence, Service
 from fleetwarden.domain.health import trouble
@@ -680,10 +680,8 @@ def _more_urgent(first: Block | None, second: Block | None) -> bool:
 
 
 def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") -> ReconcileStatus:
-    cause = _CAUSES.get(code)
-    refusal_code, _, explanation = reason.partition(": ")  # see `FleetActuator.refusal`
-    if refusal_code == ON_REQUEST_ONLY:
-        cause, reason = Cause.ON_REQUEST, explanation
+    cause = Cause.ON_REQUEST if isinstance(reason, OnRequestOnly) else _CAUSES.get(code)
+    reason = str(reason)
     block = None if cause is None else Block(cause=cause, reason=reason, service=service, kind=kind)
     if block is not None and cause is Cause.ON_REQUEST and kind == Kind.RESTART:
         reason = f"{reason}: {block.command}"

@@ -23,7 +23,6 @@ from fleetwarden.controllers.watches.failed_change import AGAIN_S, BUSY_S, HELD_
 from fleetwarden.domain.actions import ActionRequest, Kind, LeaseFence, Source, Verdict
 from fleetwarden.domain.availability.allowance import may_hold_data
 from fleetwarden.domain.availability.databases import all_dependencies, database_is_healthy
-from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.protection.record import names_of
 from fleetwarden.domain.reconciliation.impact import with_impact
@@ -166,7 +165,7 @@ class RollbackFollowUp:
         """Send the rollback to the gate, unless no actuator can execute it or a freeze has to end first."""
         request = decision.applied_to(self._request(failed.watch, facts, decision.target))
         if (refusal := self._refusal(request, facts.service)) is not None:
-            return failed.escalate(refusal.removeprefix(f"{ON_REQUEST_ONLY}: "))
+            return failed.escalate(str(refusal))
         blocker = self._store.read(lambda tx: postponed(self._policy(tx, facts.service), request))
         if blocker is not None:
             why = f"the rollback to {decision.target.name} is deferred: {blocker.reason}"

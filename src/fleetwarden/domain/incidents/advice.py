@@ -25,12 +25,12 @@ from fleetwarden.domain.fleet import (
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.images import abbreviated, same_tag
 from fleetwarden.domain.incidents import remedies
-from fleetwarden.domain.incidents.model import Fault, Handler, NextStep, Remedy
+from fleetwarden.domain.incidents.model import Fault, Handler, NextStep
 from fleetwarden.domain.incidents.rollout_status import RolloutState
 from fleetwarden.domain.incidents.situation import APPROVAL_CAUSES, SHOWN_MIN, Situation, failed_at
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.domain.next_steps import PROPOSALS, ROLLBACKS, Verb, command_of
 from fleetwarden.domain.reasons import Reason, sentences
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import versions
@@ -44,7 +44,6 @@ from fleetwarden.domain.sentences import clipped, prose
 TEXT_MAX = 500
 STUCK_MIN: Micros = 30 * SECOND  # a replica has to be starting for this long before its restart is offered
 _EARLIER = "Its earlier revision"
-_PROPOSALS = (Remedy.PROPOSE, Remedy.BREAK_GLASS, Remedy.ROLL_BACK)  # the steps that policy may deny
 
 
 class Advice(Record):
@@ -258,7 +257,7 @@ def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
     steps = tuple(_repair_steps(situation)) if left_alone is None else left_alone.steps
     if not steps:
         return None
-    offers_rollback = steps[0].action is Remedy.ROLL_BACK
+    offers_rollback = steps[0].verb in ROLLBACKS
     awaits_joint_rollback = release is not None and bool(release.application) and release.undecided
     if offers_rollback and awaits_joint_rollback:
         return _plane("It goes back only with the other services of its release")
@@ -615,7 +614,7 @@ def _past_denial(steps: tuple[NextStep, ...], denial: Block | None) -> tuple[Nex
     Under a freeze or a similar block, put the step that lifts the block first. Under a rate limit, replace the first
     step with its break-glass command.
     """
-    if denial is None or not steps or steps[0].action not in _PROPOSALS:
+    if denial is None or not steps or steps[0].verb not in PROPOSALS:
         return steps
     first = steps[0]
     if denial.cause is not Cause.RATE:

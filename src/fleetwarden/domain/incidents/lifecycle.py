@@ -5,10 +5,11 @@ from msgspec.structs import replace
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents import summary
 from fleetwarden.domain.incidents.grouping import Group, roots
-from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind, Remedy
+from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind
 from fleetwarden.domain.incidents.notifying import CRITICAL
 from fleetwarden.domain.incidents.remedies import decision_key, news_key
 from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.next_steps import APPROVALS
 
 ONSET: Micros = 15 * SECOND  # a failure at most this long before a breaker opened may represent the storm
 STEADY: Micros = 60 * SECOND  # a person takes a service that has served this long to be repaired
@@ -30,7 +31,7 @@ def advanced(group: Group, now: Micros) -> Incident:
         after = _logged(after, opened_at if is_new else now, after.title)
     new_decision = decision_key(after.steps) != decision_key(before.steps)
     # An approval is not logged as a block, because the timeline gets its approvals from the ledger.
-    if after.blocked_by and new_decision and after.steps[0].action is not Remedy.APPROVE:
+    if after.blocked_by and new_decision and after.steps[0].verb not in APPROVALS:
         after = _logged(after, now, f"Blocked: {after.blocked_by}")
     return after
 

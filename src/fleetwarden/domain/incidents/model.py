@@ -22,21 +22,6 @@ class IncidentKind(StrEnum):
     UNOBSERVED = auto()
 
 
-class Remedy(StrEnum):
-    """The things that a person can do next."""
-
-    APPROVE = auto()  # `ref` is the approval, or "" for all that the incident's services wait for
-    ROLL_BACK = auto()
-    CLEAR_QUARANTINE = auto()
-    CLEAR_BREAKER = auto()
-    PROPOSE = auto()  # an action of `kind`; `ref` is its replica, or "" for the whole service
-    BREAK_GLASS = auto()  # like PROPOSE, but it overrides a rate limit
-    LIFT_FREEZE = auto()
-    SETTLE = auto()  # `ref` is the action whose outcome is unknown
-    RESOLVE_DRIFT = auto()
-    INSPECT = auto()  # `label` says where to look; a step with a `ref` is worth another notification
-
-
 class Handler(StrEnum):
     """Who has to act next on a fault."""
 
@@ -74,17 +59,16 @@ class ReleaseState(StrEnum):
 class NextStep(Record):
     """One thing for a person to do: a `label` such as "Approve the rollback to 1.1", and the `command` for it.
 
-    `kind` is the kind of action that the step requests or approves. `Remedy` gives the meaning of `ref`.
-    `verb` says what the command does, and is None in the incidents of releases up to 0.5.0.
+    `kind` is the kind of action that the step requests or approves. `ref` is the approval to grant, the replica to
+    restart or the action to settle. A step that is no decision has a `ref` only if it is worth another notification.
     """
 
-    action: Remedy
+    verb: Verb
     label: str
     command: str
     service: str = ""
     kind: str = ""
     ref: str = ""
-    verb: Verb | None = None
     record: str = ""  # the id of the record that its command shows
 
 

@@ -8,9 +8,10 @@ from collections.abc import Callable
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.grouping import Group, roots
-from fleetwarden.domain.incidents.model import Fault, Handler, Incident, Reason, ReleaseState, Remedy
+from fleetwarden.domain.incidents.model import Fault, Handler, Incident, Reason, ReleaseState
 from fleetwarden.domain.incidents.remedies import news_key
 from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.next_steps import APPROVALS, ROLLBACKS, Verb
 from fleetwarden.domain.records import Record
 
 CRITICAL, ERROR = "critical", "error"
@@ -194,15 +195,15 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
     if news_key(incident.steps) in ("", incident.notified_of):
         return False
     step = incident.steps[0]
-    match step.action:
-        case Remedy.APPROVE:
-            requested_by_person = bool(step.ref) and any(fault.requested == step.ref for fault in group.faults)
+    match step.verb:
+        case Verb.GRANT:
+            requested_by_person = any(fault.requested == step.ref for fault in group.faults)
             return not requested_by_person
-        case Remedy.ROLL_BACK:
+        case verb if verb in ROLLBACKS:
             return _has_approval_expired(incident, group)
-        case Remedy.PROPOSE:  # this step follows a rejection, of which the person knows
+        case Verb.REQUEST:  # this step follows a rejection, of which the person knows
             return False
-        case Remedy.CLEAR_BREAKER:
+        case Verb.CLEAR_BREAKER:
             return bool(group.storms)
         case _:
             return True
@@ -215,7 +216,7 @@ def _has_approval_expired(incident: Incident, group: Group) -> bool:
     """
     states = {fault.release_state for fault in group.faults}
     unanswered = ReleaseState.LEFT_RUNNING in states and ReleaseState.ROLLBACK_REJECTED not in states
-    return unanswered and incident.notified_of.startswith(Remedy.APPROVE)
+    return unanswered and incident.notified_of.startswith(tuple(APPROVALS))
 
 
 def unannounced(incident: Incident, group: Group) -> list[Fault]:

@@ -8,77 +8,76 @@ from fleetwarden.domain.actions import ActionApproval, Kind
 from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.images import abbreviated, with_image_id
-from fleetwarden.domain.incidents.model import NextStep, Remedy
+from fleetwarden.domain.incidents.model import NextStep
 from fleetwarden.domain.incidents.wording import action_phrase
-from fleetwarden.domain.next_steps import Verb, command_of
+from fleetwarden.domain.next_steps import DECISIONS, ROLLBACKS, Verb, command_of
 
 _IF_STUCK = "If it is stuck, roll it back"
 _PREVIOUS = "its previous revision"
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
 _BY_CAUSE = {  # the labels are templates for {action}, {verb} and {ref}
-    Cause.FREEZE: (Remedy.LIFT_FREEZE, "Lift the freeze that blocks its repair"),
-    Cause.FREEZE_FILE: (Remedy.INSPECT, "Remove the FREEZE file, which blocks its repair"),
-    Cause.BREAKER: (Remedy.CLEAR_BREAKER, "Clear the circuit breaker, which blocks its {action}"),
-    Cause.FORBIDDEN: (Remedy.INSPECT, "Policy forbids its {action}: change the rule, or repair it by hand"),
-    Cause.RATE: (Remedy.BREAK_GLASS, "Its {action} budget is spent: break glass to {verb}"),
-    Cause.QUARANTINE: (Remedy.CLEAR_QUARANTINE, "Clear the quarantine that blocks its {action}"),
-    Cause.BACKOFF: (Remedy.PROPOSE, "Try the {action} again now"),
-    Cause.REJECTED: (Remedy.PROPOSE, "Its {action} was rejected: request it again when it is safe"),
-    Cause.ON_REQUEST: (Remedy.PROPOSE, "It is not repaired automatically: {verb} when that is safe"),
-    Cause.DEPENDENCY: (Remedy.INSPECT, "Check its dependency {ref}"),
-    Cause.ROLLBACK: (Remedy.ROLL_BACK, "Roll it back"),
-    Cause.DRIFT: (Remedy.RESOLVE_DRIFT, "Adopt or revert the change made outside fleetwarden"),
-    Cause.INCURABLE: (Remedy.INSPECT, "The plane is not restarting it now: read its logs and fix the cause"),
-    Cause.UNKNOWN_OUTCOME: (Remedy.SETTLE, "Check whether its last action took effect, and settle it"),
-    Cause.UNOBSERVED: (Remedy.INSPECT, "Check the host, engine or cluster"),
-    Cause.UNSUPPORTED: (Remedy.INSPECT, "The plane cannot {verb}: repair it by hand"),
+    Cause.FREEZE: "Lift the freeze that blocks its repair",
+    Cause.FREEZE_FILE: "Remove the FREEZE file, which blocks its repair",
+    Cause.BREAKER: "Clear the circuit breaker, which blocks its {action}",
+    Cause.FORBIDDEN: "Policy forbids its {action}: change the rule, or repair it by hand",
+    Cause.RATE: "Its {action} budget is spent: break glass to {verb}",
+    Cause.QUARANTINE: "Clear the quarantine that blocks its {action}",
+    Cause.BACKOFF: "Try the {action} again now",
+    Cause.REJECTED: "Its {action} was rejected: request it again when it is safe",
+    Cause.ON_REQUEST: "It is not repaired automatically: {verb} when that is safe",
+    Cause.DEPENDENCY: "Check its dependency {ref}",
+    Cause.ROLLBACK: "Roll it back",
+    Cause.DRIFT: "Adopt or revert the change made outside fleetwarden",
+    Cause.INCURABLE: "The plane is not restarting it now: read its logs and fix the cause",
+    Cause.UNKNOWN_OUTCOME: "Check whether its last action took effect, and settle it",
+    Cause.UNOBSERVED: "Check the host, engine or cluster",
+    Cause.UNSUPPORTED: "The plane cannot {verb}: repair it by hand",
 }
 
 
 def decision_key(steps: Sequence[NextStep]) -> str:
     """Return a key that identifies the decision which the first step requires of a person.
 
-    Return "" if there is no step, or if the first step only says where to look (`Remedy.INSPECT`).
+    Return "" if there is no step, or if the first step is only advice.
     """
-    return news_key(steps) if steps and steps[0].action is not Remedy.INSPECT else ""
+    return news_key(steps) if steps and steps[0].verb in DECISIONS else ""
 
 
 def news_key(steps: Sequence[NextStep]) -> str:
     """Return a key that identifies the first step, so that a change of that step can be notified.
 
-    Return "" if there is no step worth a notification. An INSPECT step is worth one only if it has a `ref`.
+    Return "" if there is no step worth a notification. Advice is worth one only if it has a `ref`.
     """
-    if not steps or (steps[0].action is Remedy.INSPECT and not steps[0].ref):
-        return ""
-    return f"{steps[0].action}:{steps[0].ref}"
+    if steps and steps[0].verb in DECISIONS:
+        return f"{steps[0].verb}:{steps[0].ref}"
+    return f"advice:{steps[0].ref}" if steps and steps[0].ref else ""
 
 
 def for_block(block: Block, replica: str) -> NextStep:
     """Return the step that ends a block. `replica` is the one to restart, or "" for the whole service."""
     kind = block.kind or Kind.RESTART
     action = action_phrase(kind, {})
-    remedy, template = _BY_CAUSE.get(block.cause, (Remedy.INSPECT, ""))
-    label = template.format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
-    requests_action = remedy in (Remedy.PROPOSE, Remedy.BREAK_GLASS)
+    verb = Verb.LIST_APPROVALS if block.verb is Verb.GRANT else block.verb  # `approve` offers those that would help
+    label = _BY_CAUSE.get(block.cause, "").format(action=action, verb=_VERBS.get(kind, f"{action} it"), ref=block.ref)
+    requests_action = verb in (Verb.REQUEST, Verb.BREAK_GLASS)
     if requests_action and kind == Kind.DEPLOY:  # a command to deploy needs the version, which the block lacks
         return inspect(block.service, f"Its deploy is blocked until {block.condition}")
     replica_to_restart = replica if requests_action and kind == Kind.RESTART else ""
     return NextStep(
-        action=remedy,
+        verb=verb,
         label=label or f"Its {action} is blocked until {block.condition}",
-        command=command_of(block.verb, block.subject, kind=block.kind, ref=block.ref, replica=replica_to_restart),
+        command=command_of(verb, block.subject, kind=block.kind, ref=block.ref, replica=replica_to_restart),
         service=block.subject,
         kind=kind,
-        ref=block.ref if remedy is Remedy.SETTLE else replica_to_restart,
-        verb=block.verb,
+        ref=block.ref if verb is Verb.SETTLE else replica_to_restart,
     )
 
 
-def _step(verb: Verb, service: str, label: str, action: Remedy = Remedy.INSPECT, *, ref: str = "") -> NextStep:
+def _step(verb: Verb, service: str, label: str, *, ref: str = "") -> NextStep:
     """Return the step with the command of this verb."""
     command = command_of(verb, service, ref=ref)
-    kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else ""
-    return NextStep(action=action, label=label, command=command, service=service, kind=kind, ref=ref, verb=verb)
+    kind = Kind.ROLLBACK if verb in ROLLBACKS else ""
+    return NextStep(verb=verb, label=label, command=command, service=service, kind=kind, ref=ref)
 
 
 def approve(approval: ActionApproval, current: str) -> NextStep:
@@ -93,12 +92,12 @@ def approve(approval: ActionApproval, current: str) -> NextStep:
         params = {"version": _PREVIOUS}
     label = f"Approve the {action_phrase(request.kind, params)}"
     label += " (dry run)" if request.dry_run else ""
-    return replace(_step(Verb.GRANT, request.target, label, Remedy.APPROVE, ref=approval.id), kind=request.kind)
+    return replace(_step(Verb.GRANT, request.target, label, ref=approval.id), kind=request.kind)
 
 
 def approve_all(count: int) -> NextStep:
     """Return the step that leads to the approvals of several repairs."""
-    return _step(Verb.LIST_APPROVALS, "", f"Approve the {count} repairs", Remedy.APPROVE)
+    return _step(Verb.GRANT_ALL, "", f"Approve the {count} repairs")
 
 
 def roll_back(service: str, version: str, current: str = "") -> NextStep:
@@ -110,28 +109,29 @@ def roll_back(service: str, version: str, current: str = "") -> NextStep:
     looks_like_current = bool(version) and current in (version, without_digest)
     target = _PREVIOUS if looks_like_current else version
     label = f"Roll back to {abbreviated(target)}" if target else "Roll it back now"
-    return _step(Verb.ROLL_BACK, service, label, Remedy.ROLL_BACK)
+    return _step(Verb.ROLL_BACK, service, label)
 
 
 def roll_back_update(service: str, version: str, at: Micros) -> NextStep:
     """Return the step that takes back a recent update which has passed its watch, and restores its snapshot."""
     label = f"If its update to {abbreviated(version)} on {rfc3339(at)[:10]} is the cause, roll that back with its data"
-    return _step(Verb.ROLL_BACK_WITH_DATA, service, label, Remedy.ROLL_BACK)
+    return _step(Verb.ROLL_BACK_WITH_DATA, service, label)
 
 
 def roll_back_if_stuck(service: str) -> NextStep:
     """Return the step that rolls back a release which may only be slow to start."""
-    return _step(Verb.ROLL_BACK, service, _IF_STUCK, Remedy.ROLL_BACK)
+    return _step(Verb.ROLL_BACK, service, _IF_STUCK)
 
 
 def abort(service: str) -> NextStep:
     """Return the step that aborts a deploy which may only be slow."""
-    return _step(Verb.ABORT, service, _IF_STUCK, Remedy.ROLL_BACK)
+    return _step(Verb.ABORT, service, _IF_STUCK)
 
 
 def abort_rollback(service: str) -> NextStep:
     """Return the step that aborts a rollback whose revision may not fit the data."""
-    return _step(Verb.ABORT, service, "If it fails on the later release's data, restore the data or abort the rollback")
+    label = "If it fails on the later release's data, restore the data or abort the rollback"
+    return _step(Verb.ABORT_ROLLBACK, service, label)
 
 
 def restore_rest(service: str) -> NextStep:
@@ -203,12 +203,12 @@ def restart(service: str, replica: str, label: str) -> NextStep:
 def clear_quarantine(service: str, version: str) -> NextStep:
     """Return the step that lets a failed version be deployed again."""
     label = f"If {abbreviated(version)} is not at fault, clear its quarantine"
-    return _step(Verb.CLEAR_QUARANTINE, service, label, Remedy.CLEAR_QUARANTINE)
+    return _step(Verb.CLEAR_QUARANTINE, service, label)
 
 
 def clear_breaker() -> NextStep:
     """Return the step that resumes automatic repairs after a storm."""
-    return _step(Verb.CLEAR_BREAKER, "", "Once the cause is fixed, clear the circuit breaker", Remedy.CLEAR_BREAKER)
+    return _step(Verb.CLEAR_BREAKER, "", "Once the cause is fixed, clear the circuit breaker")
 
 
 def correct_entry(service: str) -> NextStep:

@@ -7,9 +7,10 @@ from msgspec.structs import replace
 from fleetwarden.domain.failures import Failing
 from fleetwarden.domain.incidents import remedies
 from fleetwarden.domain.incidents.grouping import Group, roots
-from fleetwarden.domain.incidents.model import Fault, Handler, Incident, IncidentKind, NextStep, Remedy
+from fleetwarden.domain.incidents.model import Fault, Handler, Incident, IncidentKind, NextStep
 from fleetwarden.domain.incidents.notifying import new_outages, unannounced
 from fleetwarden.domain.lifecycles import FaultState
+from fleetwarden.domain.next_steps import APPROVALS, ROLLBACKS, Verb
 from fleetwarden.domain.policy.circuit_breaker import Breaker
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.sentences import capitalised, listed, sentence
@@ -164,13 +165,13 @@ def _steps(group: Group, failing_roots: Sequence[Fault]) -> tuple[NextStep, ...]
     In a storm, clearing the circuit breaker comes first.
     """
     if group.storms:
-        firsts = [step for step in _first_steps(failing_roots) if step.action is not Remedy.CLEAR_BREAKER]
+        firsts = [step for step in _first_steps(failing_roots) if step.verb is not Verb.CLEAR_BREAKER]
         return (remedies.clear_breaker(), *_combined(firsts))[:STEPS_MAX]
     if not failing_roots:  # every fault has ended, but one may have left a step, such as reading its logs
         return next((fault.steps for fault in group.faults if fault.steps), ())
     if len(failing_roots) == 1:
         return failing_roots[0].steps[:STEPS_MAX]
-    rollbacks = [step for fault in failing_roots for step in fault.steps[1:] if step.action is Remedy.ROLL_BACK]
+    rollbacks = [step for fault in failing_roots for step in fault.steps[1:] if step.verb in ROLLBACKS]
     return (*_combined(_first_steps(failing_roots))[:STEPS_MAX], *_named(rollbacks)[:STEPS_MAX])
 
 
@@ -185,9 +186,9 @@ def _combined(steps: Sequence[NextStep]) -> tuple[NextStep, ...]:
     Several approvals become one step. If all steps have the same command, one step stands for all. Every other step
     gets its service's name in its label.
     """
-    approvals = {step.ref for step in steps if step.action is Remedy.APPROVE}
+    approvals = {step.ref for step in steps if step.verb in APPROVALS}
     if len(approvals) > 1:
-        others = [step for step in steps if step.action is not Remedy.APPROVE]
+        others = [step for step in steps if step.verb not in APPROVALS]
         return (remedies.approve_all(len(approvals)), *_named(others))
     share_one_command = len(steps) > 1 and len({step.command for step in steps}) == 1
     if share_one_command and not approvals:

@@ -3,9 +3,10 @@
 from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.incidents.model import Incident, IncidentKind, Remedy
+from fleetwarden.domain.incidents.model import Incident, IncidentKind
 from fleetwarden.domain.messages.agenda import Agenda, Ending, Waiting
 from fleetwarden.domain.messages.model import IncidentGoesOn, Message, Recipient, Records, Story
+from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.notices import Notice, Told
 from fleetwarden.domain.notifications.kinds import NoticeKind
 
@@ -77,7 +78,7 @@ class Draft:
         """Send the state of an open incident. From then on, an outage tells the stories of its services' repairs."""
         step = incident.steps[0] if incident.steps else None
         command = "" if step is None else step.command
-        approval = step.ref if step is not None and step.action is Remedy.APPROVE else ""
+        approval = step.ref if step is not None and step.verb is Verb.GRANT else ""
         notice = replace(envelope.notice, command=command, facts={**envelope.notice.facts, "approval": approval})
         self.send(replace(envelope, notice=notice, story=IncidentGoesOn(incident=incident)))
         services = {

@@ -5,8 +5,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from fleetwarden.domain.concerns import Topic
-from fleetwarden.domain.incidents.model import Remedy
-from fleetwarden.domain.next_steps import Verb
+from fleetwarden.domain.next_steps import DECISIONS, Verb
 from fleetwarden.ports.stores import Page
 from fleetwarden.web.console import cards
 from fleetwarden.web.console.components import Card
@@ -52,7 +51,7 @@ class Inbox:
         incidents.sort(key=_urgency)
         first_steps = [step for incident in incidents for step in incident["next_steps"][:1]]
         covered = {ref for incident in incidents for ref in Steps(visit, incident).approvals()}
-        covered |= {step["ref"] for step in first_steps if step["action"] == Remedy.SETTLE}
+        covered |= {step["ref"] for step in first_steps if step["verb"] == Verb.SETTLE}
         unknown = plane.administration.unknown(caller)["items"] if visit.status["outcome_unknown"] else ()
         approvals = outages_first([each for ref, each in visit.pending.items() if ref not in covered])
         of_incidents = [_Entry(each["service"], partial(self._incident, each), True) for each in incidents]
@@ -118,9 +117,9 @@ class Inbox:
 
 
 def _clears_breaker(incident: Item) -> bool:
-    return any(step["action"] == Remedy.CLEAR_BREAKER for step in incident["next_steps"][:1])
+    return any(step["verb"] == Verb.CLEAR_BREAKER for step in incident["next_steps"][:1])
 
 
 def _urgency(incident: Item) -> tuple[bool, bool, bool]:
-    only_to_read = all(step["action"] == Remedy.INSPECT for step in incident["next_steps"])
+    only_to_read = all(step["verb"] not in DECISIONS for step in incident["next_steps"])
     return incident["state"] != "open", not _clears_breaker(incident), only_to_read

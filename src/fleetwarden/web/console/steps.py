@@ -1,4 +1,4 @@
-"""The next steps of an incident or a concern as cards with buttons. A step's `verb` or `action` chooses the button."""
+"""The next steps of an incident or a concern as cards with buttons. A step's `verb` chooses the button."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -8,9 +8,8 @@ from typing import Any
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses.incidents import IncidentStep
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.incidents.model import Remedy
 from fleetwarden.domain.incidents.wording import action_phrase
-from fleetwarden.domain.next_steps import Verb
+from fleetwarden.domain.next_steps import APPROVALS, DECISIONS, PROPOSALS, ROLLBACKS, Verb
 from fleetwarden.presentation.labels import act, counted, requester
 from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card, address, preview_button
@@ -22,6 +21,7 @@ _ROLLOUT_COMMANDS = {
     Verb.ACCEPT: "Accept the current state",
     Verb.PROMOTE: "Let it go on",
     Verb.ABORT: "Abort the rollout",
+    Verb.ABORT_ROLLBACK: "Abort the rollback",
 }
 _PAGES = {  # the address and the label
     Verb.LOGS: ("/services/{service}/logs", "Open the logs"),
@@ -56,7 +56,8 @@ def buttons_of(visit: Visit, verb: Verb, service: str, record: str = "", reason:
     if not (service and visit.may_operate(service)):
         return []
     if verb in _ROLLOUT_COMMANDS:
-        return [rollout_button(_ROLLOUT_COMMANDS[verb], service, verb.value, reason)]
+        command = Verb.ABORT if verb is Verb.ABORT_ROLLBACK else verb
+        return [rollout_button(_ROLLOUT_COMMANDS[verb], service, command.value, reason)]
     if verb is Verb.CLEAR_OVERRIDE:
         override = visit.plane.fleet.service(visit.caller, service)["overrides"]
         return [holds.clear_override_button(visit, service, override)] if override else []
@@ -95,19 +96,19 @@ class Steps:
     def approvals(self) -> list[str]:
         """The ids of the pending approvals that its first step grants."""
         first = [self._as_requested(step) for step in self._incident["next_steps"][:1]]
-        return [each["short_id"] for step in first if step["action"] == Remedy.APPROVE for each in self._pending(step)]
+        return [each["short_id"] for step in first if step["verb"] in APPROVALS for each in self._pending(step)]
 
     def _service(self, step: IncidentStep) -> str:
         return step["service"] or str(self._incident["service"])
 
     def _as_requested(self, step: IncidentStep) -> IncidentStep:
         """The approval of a step that has just been requested, or else the step."""
-        if step["action"] not in (Remedy.ROLL_BACK, Remedy.PROPOSE):
+        if step["verb"] not in (*ROLLBACKS, Verb.REQUEST):
             return step
         for ref, approval in self._visit.pending.items():
             if (approval["target"], approval["kind"]) == (step["service"], step["kind"]):
                 label = f"Approve the {action_phrase(approval['kind'], approval['params'])}"
-                return {**step, "action": Remedy.APPROVE, "label": label, "ref": ref}
+                return {**step, "verb": Verb.GRANT, "label": label, "ref": ref}
         return step
 
     def _pending(self, step: IncidentStep) -> list[Item]:
@@ -139,70 +140,69 @@ class Steps:
     def _is_taken(self, step: IncidentStep) -> bool:
         visit, name = self._visit, self._service(step)
         plane, caller = visit.plane, visit.caller
-        match step["action"]:
-            case Remedy.APPROVE:
+        match step["verb"]:
+            case Verb.GRANT | Verb.GRANT_ALL:
                 return not self._pending(step)
-            case Remedy.LIFT_FREEZE:
+            case Verb.LIFT_FREEZE:
                 return not (self._freezes(step) or visit.status["freeze_file"])
-            case Remedy.CLEAR_BREAKER:
+            case Verb.CLEAR_BREAKER:
                 return not visit.breakers
-            case Remedy.CLEAR_QUARANTINE:
+            case Verb.CLEAR_QUARANTINE:
                 return not holds.quarantines_of(visit, name)
-            case Remedy.SETTLE:
+            case Verb.SETTLE:
                 return all(each["id"] != step["ref"] for each in plane.administration.unknown(caller)["items"])
-            case Remedy.RESOLVE_DRIFT if plane.fleet.declares(name):
+            case Verb.REASSERT if plane.fleet.declares(name):
                 return not plane.fleet.service(caller, name)["foreign"]
-            case Remedy.ROLL_BACK | Remedy.PROPOSE | Remedy.BREAK_GLASS if plane.fleet.declares(name):
+            case verb if verb in PROPOSALS and plane.fleet.declares(name):
                 service = plane.fleet.service(caller, name)
                 action, approval = service["open_action"], service["approval"]
                 granted = approval is not None and (approval["status"], approval["kind"]) == ("granted", step["kind"])
                 begun = action is not None and action["kind"] == step["kind"]
-                return begun or (granted and step["action"] != Remedy.BREAK_GLASS)  # a limit may defer a grant
+                return begun or (granted and verb != Verb.BREAK_GLASS)  # a limit may defer a grant
         return False
 
     def _card(self, step: IncidentStep, look: str) -> Card:
-        visit, action, name = self._visit, Remedy(step["action"]), self._service(step)
-        card = Card(id="-".join(["step", self._incident["id"], action, name, step["kind"], step["ref"]]))
-        if action is Remedy.APPROVE:
+        visit, verb, name = self._visit, Verb(step["verb"]), self._service(step)
+        card = Card(id="-".join(["step", self._incident["id"], verb, name, step["kind"], step["ref"]]))
+        if verb in APPROVALS:
             return self._approval(card, step, look)
-        if action is Remedy.INSPECT or step["verb"] == Verb.ABORT:
-            verb = Verb(step["verb"] or Verb.LOGS)
+        if verb not in DECISIONS or verb is Verb.ABORT:
             buttons = self._kept_output(name) if verb is Verb.LOGS else []
             buttons = buttons or buttons_of(visit, verb, name, step["record"], self._reason)
             buttons = [each if each.form else replace(each, look=look) for each in buttons]
             return replace(card, lines=[step["label"]], buttons=buttons, command="" if buttons else step["command"])
-        group = None if action is Remedy.CLEAR_BREAKER else visit.plane.fleet.group_of(name)
-        role = Role.ADMIN if action is Remedy.BREAK_GLASS else Role.OPERATOR
+        group = None if verb is Verb.CLEAR_BREAKER else visit.plane.fleet.group_of(name)
+        role = Role.ADMIN if verb is Verb.BREAK_GLASS else Role.OPERATOR
         refusal = "" if visit.caller.may(role, group) else missing_role(role, group)
-        if action is Remedy.LIFT_FREEZE and (file := visit.status["freeze_file"]):
+        if verb is Verb.LIFT_FREEZE and (file := visit.status["freeze_file"]):
             refusal = f"the file {file} freezes everything until it is removed"
         if refusal:
             return replace(card, lines=[step["label"]], refusal=f"You cannot do this: {refusal}.")
         buttons = self._buttons(step, look)
-        is_labelled = bool(buttons) and action not in (Remedy.SETTLE, Remedy.RESOLVE_DRIFT)
+        is_labelled = bool(buttons) and verb not in (Verb.SETTLE, Verb.REASSERT)
         return replace(card, lines=[] if is_labelled else [step["label"]], buttons=buttons)
 
     def _buttons(self, step: IncidentStep, look: str) -> list[Button]:
-        action, name = Remedy(step["action"]), self._service(step)
-        match action:
-            case Remedy.LIFT_FREEZE:
+        verb, name = Verb(step["verb"]), self._service(step)
+        match verb:
+            case Verb.LIFT_FREEZE:
                 labelled = ((each, f"Lift the freeze of {holds.scope_of(each)}") for each in self._freezes(step))
                 return [each for one, label in labelled for each in holds.lift_button(self._visit, one, label, look)]
-            case Remedy.SETTLE:
+            case Verb.SETTLE:
                 return cards.settle_buttons(step["ref"])
-            case Remedy.RESOLVE_DRIFT:
+            case Verb.REASSERT:
                 return holds.drift_buttons(name)
-            case Remedy.CLEAR_BREAKER:
+            case Verb.CLEAR_BREAKER:
                 return [cards.clear_breaker_button(step["label"], self._reason)]
-            case Remedy.CLEAR_QUARANTINE:
+            case Verb.CLEAR_QUARANTINE:
                 return [replace(holds.clear_quarantine_button(name, self._reason, look), label=step["label"])]
         params = {
             "replica": step["ref"],
             "incident": self._incident["id"],
-            "break_glass": "yes" if action is Remedy.BREAK_GLASS else "",
-            "data": "restore" if step["verb"] == Verb.ROLL_BACK_WITH_DATA else "",
+            "break_glass": "yes" if verb is Verb.BREAK_GLASS else "",
+            "data": "restore" if verb is Verb.ROLL_BACK_WITH_DATA else "",
         }
-        kind = Kind.ROLLBACK if action is Remedy.ROLL_BACK else step["kind"] or Kind.RESTART
+        kind = Kind.ROLLBACK if verb in ROLLBACKS else step["kind"] or Kind.RESTART
         return [preview_button(step["label"], kind, name, params, look=look)]
 
     def _approval(self, card: Card, step: IncidentStep, look: str) -> Card:

@@ -14,6 +14,7 @@ from fleetwarden.adapters.substrates.docker.stepper import DockerStepper
 from fleetwarden.adapters.substrates.docker.workloads.swarm import read_services
 from fleetwarden.adapters.substrates.stepping import run_to_end
 from fleetwarden.domain.actions import ACTUATED_KINDS, ActionRequest, Kind, Outcome
+from fleetwarden.domain.blocks import OnRequestOnly
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.releases.versions import ROLLOUTS
@@ -79,7 +80,7 @@ class DockerActuator:
             elif (swarm := self._observer.swarm_services.get(service.name)) is not None:
                 guards.check_swarm(request, service, swarm, self._observer.endpoint(spec).engine)
         except Refused as error:
-            return f"{error.code}: {error}"
+            return OnRequestOnly(error) if error.code == guards.ON_REQUEST_ONLY else f"{error.code}: {error}"
         return None
 
     def actuate(self, call: ActuationCall) -> Outcome:

@@ -7,6 +7,7 @@ from typing import Any
 from fastapi import Response
 
 from fleetwarden.domain.errors import Misconfigured, NotFound
+from fleetwarden.domain.next_steps import APPROVALS
 from fleetwarden.ports.stores import Page
 from fleetwarden.presentation.postmortem import markdown, outcome_facts
 from fleetwarden.web.console import cards, formatting, progress
@@ -83,7 +84,7 @@ def incident(visit: Visit) -> Values:
     shown = dict(steps[0].facts) if steps else {}
     repeats_step = "Kept" in shown or ("Risk" in shown and shown["Risk"] in item["progress"])
     is_taken = item["next_steps"] and not steps
-    awaits_vote = any(step["action"] == "approve" for step in item["next_steps"][:1])
+    awaits_vote = any(step["verb"] in APPROVALS for step in item["next_steps"][:1])
     repeats_title = item["title"].endswith(", " + item["impact"].removeprefix(f"{item['service']}: "))
     facts = {
         "Now": item["state"] == "open" and not repeats_step and item["progress"],

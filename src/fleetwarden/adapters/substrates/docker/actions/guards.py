@@ -15,7 +15,6 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, image_of
 from fleetwarden.domain.actions import ActionRequest, Kind, Revision, Source
-from fleetwarden.domain.blocks import ON_REQUEST_ONLY
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import image_in, same_tag, unpinned
@@ -23,6 +22,7 @@ from fleetwarden.domain.releases.revisions import DEFINITION
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.domain.rollouts.steps import is_rolling
 
+ON_REQUEST_ONLY = "on_request_only"  # the code of a refusal that does not apply to an operator
 _NOT_HEALED = "healing is off for it (the label fleetwarden.heal=true turns it on)"
 
 
