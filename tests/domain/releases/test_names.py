@@ -10,11 +10,12 @@ from fleetwarden.domain.releases.names import named, names_among, names_of, vers
 
 SHOP = "registry.example.com:5000/team/shop"
 LATEST, A, B = f"{SHOP}:latest", f"@sha256:{'a' * 64}", f"@sha256:{'b' * 64}"
+FIRST = "latest (as of 1970-01-01)"
 
 
-def release(version, origin=Origin.FOLLOW, definition="", ready_at=1, **more):
+def release(version, origin=Origin.FOLLOW, definition="", ready_at=1, at=1, **more):
     revision = Revision(version=version, definition=definition)
-    return Release(number=1, revision=revision, origin=origin, phase=Phase.PASSED, at=1, ready_at=ready_at, **more)
+    return Release(number=1, revision=revision, origin=origin, phase=Phase.PASSED, at=at, ready_at=ready_at, **more)
 
 
 def history(*oldest_first):
@@ -25,9 +26,9 @@ def history(*oldest_first):
     ("version", "label", "name"),
     [
         (LATEST + A, "3.5.0", "3.5.0"),
-        (LATEST + A, "", "shop:latest@aaaaaaaaaaaa"),
-        (LATEST + A, "latest", "shop:latest@aaaaaaaaaaaa"),
-        (LATEST + A, "a whole sentence", "shop:latest@aaaaaaaaaaaa"),
+        (LATEST + A, "", FIRST),
+        (LATEST + A, "latest", FIRST),
+        (LATEST + A, "a whole sentence", FIRST),
         (f"{SHOP}:3.5{A}", "v3.5.2", "v3.5.2"),
         (f"{SHOP}:3.5.0-alpine{A}", "9.1", "3.5.0-alpine"),
         (f"{SHOP}:16", "", "shop:16"),
@@ -40,13 +41,40 @@ def test_a_name_is_the_label_or_the_tag(version, label, name):
 
 def test_a_rebuild_is_told_from_the_first_image_of_its_version():
     names = names_of(history(release(LATEST + A)), {LATEST + A: "3.5.0", LATEST + B: "3.5.0"})
-    assert (names[LATEST + A], names[LATEST + B]) == ("3.5.0", "3.5.0@bbbbbbbbbbbb")
+    assert (names[LATEST + A], names[LATEST + B]) == ("3.5.0", "3.5.0 (another build)")
+
+
+@pytest.mark.parametrize(
+    ("later_s", "name"),
+    [
+        (86_400, "latest (as of 1970-01-02)"),
+        (600, "latest (as of 1970-01-01 00:10 UTC)"),
+        (1, "shop:latest@bbbbbbbbbbbb"),
+    ],
+)
+def test_builds_of_one_tag_are_told_apart_by_their_first_release(later_s, name):
+    earlier = release(f"{LATEST}@sha256:{'c' * 64}"), release(LATEST + A)
+    names = names_of(history(*earlier, release(LATEST + B, at=later_s * 10**6)), {})
+    assert names[LATEST + B] == name
+    assert version_named(name, names) == LATEST + B
+
+
+def test_builds_that_another_tool_has_released_are_told_apart_too():
+    builds = [release(LATEST, Origin.EXTERNAL, f"sha256:{day}{'c' * 11}", at=day * 86_400 * 10**6) for day in (0, 1)]
+    names = names_of(history(*builds), {})
+    assert [names[each.name] for each in builds] == [FIRST, "latest (as of 1970-01-02)"]
+
+
+def test_an_unlabelled_image_is_not_named_by_a_tag_that_has_moved_to_a_failed_one():
+    releases = history(release(LATEST, Origin.FOUND, "a"), release(LATEST + B, ready_at=None))
+    names = names_of(releases, {LATEST + B: "v1.5.1"})
+    assert named(f"back up on {LATEST}, after {LATEST}{B} failed", names) == f"back up on {FIRST}, after v1.5.1 failed"
 
 
 def test_a_tag_is_named_for_its_image_only_while_it_has_had_no_other():
     found, labels = release(LATEST, Origin.FOUND, "a"), {LATEST: "3.4.0"}
     assert names_of(history(found), labels)[LATEST] == "3.4.0"
-    assert names_of(history(release(LATEST, Origin.FOUND, pinned=LATEST + A)), {})[LATEST] == "shop:latest@aaaaaaaaaaaa"
+    assert names_of(history(release(LATEST, Origin.FOUND, pinned=LATEST + A)), {})[LATEST] == FIRST
     assert names_of(history(found), labels, requested=[LATEST])[LATEST] == "shop:latest"
     assert names_of(history(found, release(LATEST, Origin.EXTERNAL, "b")), labels)[LATEST] == "shop:latest"
 

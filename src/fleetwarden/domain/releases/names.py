@@ -7,9 +7,18 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
+from fleetwarden.domain.identifiers import moment
 from fleetwarden.domain.image_versions import is_date, is_number, without_build
-from fleetwarden.domain.images import Reference, abbreviated, digest_in, image_in, parse_reference, with_image_id
-from fleetwarden.domain.releases.history import History, Origin
+from fleetwarden.domain.images import (
+    Reference,
+    abbreviated,
+    digest_in,
+    image_in,
+    parse_reference,
+    same_tag,
+    with_image_id,
+)
+from fleetwarden.domain.releases.history import History, Origin, Release
 
 Names = Mapping[str, str]  # by version, also with an abbreviated digest
 LABEL_MAX = 32
@@ -31,8 +40,8 @@ def names_of(history: History, labels: Mapping[str, str], requested: Collection[
     The versions come from the history, from `labels`, which maps a version to the version label of its image, and from
     `requested`, the versions that a deploy is pending for.
 
-    If two images would get the same name, the earlier image keeps it, and the later one is named with its digest or in
-    full. Once a repository has worked here, an image from any other repository gets no name: the repository may be the
+    If two images would get the same name, the earlier image keeps it, and the later one is named as a build
+    of it. Once a repository has worked here, an image from any other repository gets no name: the repository may be the
     cause of a failure, so people should see it.
     """
     references = _references(history, [*labels, *requested])
@@ -49,16 +58,21 @@ def names_of(history: History, labels: Mapping[str, str], requested: Collection[
         means_one_image = bool(reference.digest) or (not is_requested and _named_one_image(history, version))
         digest = digest_in(history.pinned(version) if means_one_image else version)
         label = all_labels.get(version, "") if means_one_image else ""
-        name = _name(reference, label, digest)
+        name = _name(reference, label)
+        # A tag such as `latest` says nothing of which image is meant, once it is known to move.
+        has_moved = means_one_image and any(digest_in(each) and same_tag(each, version) for each in references)
+        is_vague = _is_bare(reference, name) and bool(digest or has_moved)
 
         identifiers = {digest or version}
         image_id = "" if is_requested else _image_of(history, version)
         if image_id:
             identifiers.add(image_id)
-        owner = owners.setdefault(name, identifiers)
-        if owner.isdisjoint(identifiers):  # another image has this name
-            name = abbreviated(f"{name}@{digest}") if digest else version
-        names[version] = names[abbreviated(version)] = name
+        choices = [] if is_vague else [name]
+        if means_one_image:
+            choices += _build_names(reference, name, _first_release(history, version, image_id))
+        free = (each for each in choices if not owners.setdefault(each, identifiers).isdisjoint(identifiers))
+        last_resort = abbreviated(f"{name}@{digest}") if digest else version
+        names[version] = names[abbreviated(version)] = next(free, last_resort)
     return _names_by_image(history, names) | names
 
 
@@ -77,10 +91,13 @@ def _names_by_image(history: History, names: Names) -> dict[str, str]:
     """Return a name for each released version in the form "tag@image-id", which `with_image_id` makes.
 
     A tag that has run only one image keeps its name from `names`. Otherwise each image is named by its version label,
-    and its id is appended if it has no usable label or another image has taken that name.
+    or as a build of the tag if it has no usable label or another image has taken that name.
     """
     found: dict[str, str] = {}
     owners: dict[str, str] = {}  # by name: the id of the first image that took the name
+    for each in history.releases:
+        if digest_in(each.revision.version) and (name := names.get(each.revision.version, "")).endswith(")"):
+            owners[name] = image_in(each.revision.definition)
     images = {(each.revision.version, image_in(each.revision.definition)) for each in history.releases}
     image_counts = Counter(version for version, image in images if image)
     for release in reversed(history.releases):
@@ -93,12 +110,11 @@ def _names_by_image(history: History, names: Names) -> dict[str, str]:
             owners.setdefault(name, image)
         elif with_id not in found:
             if image_counts[version] > 1:
-                name = _name(reference, release.label, "")
-                comes_from_label = name != _name(reference, "", "")
-                is_unique = comes_from_label and owners.setdefault(name, image) == image
-                if not is_unique:
-                    short_id = with_id.rpartition("@")[2]
-                    name = f"{name}@{short_id}"
+                name = _name(reference, release.label)
+                choices = [name] if name != _name(reference, "") else []
+                choices += _build_names(reference, name, _first_release(history, "", image))
+                free = (each for each in choices if owners.setdefault(each, image) == image)
+                name = next(free, f"{name}@{with_id.rpartition('@')[2]}")
             found[with_id] = name
     return found
 
@@ -121,7 +137,7 @@ def with_running(names: Names, history: History, requested: Collection[str], lab
         return names
     others = (each for each in history.releases if each.revision.version == tag and each is not current)
     ambiguous = current.failure is not None or any(each.runs or each.action_seq for each in others)
-    return names if ambiguous else {**names, tag: _name(reference, running_label, "")}
+    return names if ambiguous else {**names, tag: _name(reference, running_label)}
 
 
 def _image_of(history: History, version: str) -> str:
@@ -142,7 +158,7 @@ def _named_one_image(history: History, tag: str) -> bool:
     return never_released and len(definitions) <= 1
 
 
-def _name(reference: Reference, label: str, digest: str) -> str:
+def _name(reference: Reference, label: str) -> str:
     """Return the image's version label, or a tag such as 3.5.0, or else its reference without registry and owner.
 
     A tag that is a version number wins over a label that contradicts it: 3.5.2 names the tag 3.5, and 22.04 does not.
@@ -160,8 +176,32 @@ def _name(reference: Reference, label: str, digest: str) -> str:
     if tag_is_number:
         return reference.tag
     image = reference.path.rpartition("/")[2]
-    tagged = ":".join(filter(None, (image, reference.tag)))
-    return abbreviated(f"{tagged}@{digest}") if digest else tagged
+    return ":".join(filter(None, (image, reference.tag)))
+
+
+def _is_bare(reference: Reference, name: str) -> bool:
+    """Whether the name has no version or date, as in "shop:latest"."""
+    return not _DOTTED.match(reference.tag) and name == _name(reference, "")
+
+
+def _first_release(history: History, version: str, image_id: str) -> Release | None:
+    """Return the oldest release of this version, or of the image with this id."""
+    for release in reversed(history.releases):
+        if release.revision.version == version or (image_id and image_in(release.revision.definition) == image_id):
+            return release
+    return None
+
+
+def _build_names(reference: Reference, name: str, first: Release | None) -> list[str]:
+    """Return the names that tell an image from others of this name by its first release here, the shortest first."""
+    # A bare name may be a whole version, which a second pass over a text would replace again.
+    base = reference.tag if _is_bare(reference, name) or name.startswith(f"{reference.tag} (") else name
+    if not base:
+        return []
+    if first is None:
+        return [f"{base} (another build)"]
+    at = moment(first.at)
+    return [f"{base} (as of {at:%Y-%m-%d})", f"{base} (as of {at:%Y-%m-%d %H:%M} UTC)"]
 
 
 def version_number(version: str, label: str) -> str:
@@ -169,7 +209,7 @@ def version_number(version: str, label: str) -> str:
     reference = parse_reference(version)
     if reference is None:
         return ""
-    name = _name(reference, label, "")
+    name = _name(reference, label)
     has_number = (name == label and is_number(label)) or _DOTTED.match(name)
     return without_build(name.removeprefix("v")) if has_number else ""
 

@@ -23,7 +23,8 @@ BreakGlass = Annotated[
 def _propose(call: Call, verb: str, service: str, reason: str, wait: bool, break_glass: bool, **params: object) -> None:
     given = {name: value for name, value in params.items() if value is not None}
     name = str(given.get("version"))
-    if re.fullmatch(r"v?\d+\.[^:/]*", name) or (verb == "rollback" and ":" in name and "/" not in name):
+    names_build = name.endswith(")")  # as in "latest (as of 2026-03-01)"
+    if names_build or re.fullmatch(r"v?\d+\.[^:/]*", name) or (verb == "rollback" and ":" in name and "/" not in name):
         from fleetwarden.domain.releases.names import version_named
 
         found = call.versions(service)
