@@ -43,4 +43,4 @@ def test_services_that_fail_together_each_keep_their_way_back():
         for name in "abc"
     )
     steps = advanced(Group(faults=faults), 0).steps
-    assert [step.service for step in steps if step.verb is Verb.ROLL_BACK] == ["a", "b", "c"]
+    assert [step.service for step in steps if step.verb is Verb.ROLL_BACK_WITH_DATA] == ["a", "b", "c"]

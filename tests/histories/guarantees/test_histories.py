@@ -33,7 +33,7 @@ IN_CI = 4
 OF_REMAINING_KINDS = (16, 27, 28, 30, 39, 53, 78, 82, 122, 124, 177, 184)
 OF_RELEASES = (11, 46, 58, 66)  # they found wrong targets and stale rollbacks
 OF_FIXES = (16,)
-OF_DECISIONS = (46,)
+OF_DECISIONS = (46, 2003)
 OF_HOSTS = (0, 2, 8, 19, 24)
 STORED_IN_CI = {
     "afterthoughts": range(5),

@@ -61,7 +61,7 @@ def advise(fault: Fault, situation: Situation) -> Advice:
     advice = next(each for each in results if each is not None)  # the last rule always applies
     steps = _past_denial(advice.steps, situation.denial) or (remedies.inspect(fault.service),)
     steps = (*steps, *_way_back(situation, steps))
-    text = prose(advice.text, _quarantine_warning(situation))
+    text = prose(advice.text, _data_warning(situation), _quarantine_warning(situation))
     distinct_steps = tuple(dict.fromkeys(_without_empty_logs(step, situation) for step in steps))
     return Advice(handler=advice.handler, text=text, steps=distinct_steps, only_starts=advice.only_starts)
 
@@ -186,11 +186,8 @@ def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
     has_quarantine = bool(situation.service.aside)
     if has_quarantine and not release.is_rollback:
         steps.append(remedies.clear_quarantine(name, release.revision.version))
-    names_places = release.stopped_at or release.gaps  # otherwise `unrestored` only repeats the incident's title
-    state_of_data = release.unrestored if names_places else ""
     caution = "Its health check may pass although it does not work" if situation.seen.ready else ""
-    text = prose(caution, state_of_data)
-    return _person(text, *steps, remedies.inspect(name))
+    return _person(caution, *steps, remedies.inspect(name))
 
 
 def _split_application(fault: Fault, situation: Situation) -> Advice | None:
@@ -642,6 +639,15 @@ def obstacle_text(fault: Fault, situation: Situation) -> str:
     if block.cause is Cause.INCURABLE:
         return "a restart cannot help, or might do harm"
     return clipped(block.reason, TEXT_MAX)
+
+
+def _data_warning(situation: Situation) -> str:
+    """Name the data that was not restored for the earlier revision, which matters whatever else is happening."""
+    release = situation.rollback or situation.release
+    if release is None or not situation.is_on_migrated_data:
+        return ""
+    names_places = release.stopped_at or release.gaps  # otherwise `unrestored` only repeats the incident's title
+    return release.unrestored if names_places else ""
 
 
 def _quarantine_warning(situation: Situation) -> str:

@@ -1,5 +1,6 @@
 """A rollout that needs a person: what that person is told, and what `rollout accept` changes. Pure."""
 
+import zlib
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -46,13 +47,15 @@ def stall_of(action: OutboxRecord) -> Concern | None:
     data = describe_data(rollout) if rollout.restore_stalled else ""
     steps = _STEPS[WayOut.ACCEPT if rollout.is_stuck_one_way else wait.way_out]
     advice = "; ".join(label if verb is None else f"{label}: {command_of(verb, name)}" for label, verb in steps)
+    # A new plane repeats the pull, which is a step, and then finds the same risks.
+    progress = zlib.crc32(wait.text.encode()) if wait.reason is WaitReason.RISKS else rollout.steps
     return Concern(
         topic=Topic.STALLED_ROLLOUT,
         name=name,
         subject=name,
         reason=code.of(updated=rollout.updated, total=rollout.total, why=(wait.text, data, advice)),
         severity=_SEVERITIES.get(wait.reason, "warning"),
-        occurrence=f"{action.seq} {rollout.steps} {wait.reason}",
+        occurrence=f"{action.seq} {progress} {wait.reason}",
         actor=action.request.asked_by,
         facts={"action": action.id},
     )
