@@ -116,7 +116,7 @@ from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.actuation import FleetActuator
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.events import TRIAGE
-from fleetwarden.ports.observation import FleetObserver
+from fleetwarden.ports.observation import FleetObserver, RemoteObserver
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock, IdSource, Notifier
@@ -197,6 +197,7 @@ class Plane:
         self._actuators = {name: self._bounded(actuator) for name, actuator in served.items()}
         kept = [observer for observer in built.observers if type(observer) not in map(type, put.observers)]
         watching = [*kept, *put.observers] if observers is None else observers
+        self._remote_observers = [each for each in watching if isinstance(each, RemoteObserver)]
         sources = (*built.evidence, *watching, *served.values())
         evidence = partial(substrates.evidence_of, sources, None if self.by_hand else self.clock)
         self._capturing = CaptureCollector(evidence(), evidence(PATIENCE_S))
@@ -467,6 +468,7 @@ class Plane:
             store=self.store,
             configuration=self.configuration,
             sightings=self.sightings,
+            is_answering=lambda service: any(each.is_answering(service) for each in self._remote_observers),
             readiness=self.readiness,
             health=self.supervision.evidence,
             passes=lambda: self.loop.states,

@@ -35,6 +35,7 @@ class ComponentContext:
     store: Store
     configuration: ConfigurationSource
     sightings: ObservationCollector
+    is_answering: Callable[[Service], bool]  # see `RemoteObserver`
     captures: CaptureCollector
     readiness: Readiness
     health: Callable[[], FleetHealthEvidence]

@@ -5,7 +5,7 @@ the result, never reported as down.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
@@ -27,3 +27,11 @@ class FleetObserver(Protocol):
         the response time. Unreadable and unsupported services are omitted. Raises Retryable if nothing could be read;
         the caller then treats all services as unobserved and retries on a later pass.
         """
+
+
+@runtime_checkable
+class RemoteObserver(Protocol):
+    """Optional part of a `FleetObserver`, which tells a slow platform from one that is gone."""
+
+    def is_answering(self, service: Service) -> bool:
+        """Whether the service's platform has just answered any of the plane's calls. No I/O."""

@@ -5,9 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.controllers.notifications.records import StoredRecords
 from fleetwarden.domain.messages import review
 from tests.histories.guarantees import configuration
+from tests.histories.guarantees.simulated.engine import refusal
 from tests.histories.guarantees.simulated.world import SimulatedWorld
 from tests.histories.guarantees.story import COMPOSE, Event, Shape, Story
 from tests.histories.guarantees.test_examples import application
@@ -194,6 +196,26 @@ def test_an_outage_is_one_page_and_one_resolve():
 def test_a_service_that_is_only_unobserved_is_not_called_down():
     with running(WEB) as world, during(world, "engine_outage"):
         assert ("high", "web cannot be observed, and may be down. Action needed") in heard(world, 300)
+
+
+@pytest.mark.parametrize(
+    ("answers_for_s", "status", "paged_by"), [(900, None, (280, 360)), (100, None, (110, 180)), (900, 403, (40, 100))]
+)
+def test_a_late_observation_is_paged_later_while_the_engine_answers_other_calls(
+    monkeypatch, answers_for_s, status, paged_by
+):
+    with running(*THREE) as world:
+        answers_until = world.now() + answers_for_s
+
+        def read_too_slowly(_, endpoint, *__):
+            if world.now() < answers_until:
+                endpoint.engine.on_answer()
+            raise refusal(status, "timed out")
+
+        monkeypatch.setattr(DockerFleetObserver, "_containers", read_too_slowly)
+        assert heard(world, paged_by[0]) == []
+        page = ("high", "queue, web and worker cannot be observed, and may be down. Action needed")
+        assert heard(world, paged_by[1] - paged_by[0]) == [page]
 
 
 def test_a_change_of_a_person_that_works_is_silent():

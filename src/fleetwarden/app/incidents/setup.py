@@ -29,6 +29,7 @@ class Incidents(Component):
             parts.configuration,
             statuses=parts.reconciler.standings if self._reconciling else None,
             seen=parts.sightings.last,
+            is_answering=parts.is_answering,
             lease=parts.reconciler_lease if self._reconciling else lambda: self._fence,
             captures=parts.captures,
             acting=parts.acting,

@@ -51,7 +51,7 @@ class FaultRecorder:
 
     `statuses` returns the reconciler's status of each service, and is None if the reconciler is off. `seen` returns the
     last observations. `lease` returns None while another plane reconciles. `acting` names the substrates that execute
-    actions for real.
+    actions for real. `is_answering` says whether a service's platform answers calls, even if its observation is late.
     """
 
     def __init__(
@@ -65,11 +65,13 @@ class FaultRecorder:
         captures: CaptureCollector,
         acting: frozenset[str],
         delays: Delays,
+        is_answering: Callable[[Service], bool] = lambda _: False,
     ) -> None:
         self._store = store
         self._configuration = configuration
         self._statuses = statuses
         self._seen = seen
+        self._is_answering = is_answering
         self._lease = lease
         self._outputs = OutputReader(store, captures)
         self._acting = acting
@@ -206,7 +208,8 @@ class FaultRecorder:
             tx, files, PolicyInputs(self._configuration), blocks, known, escalated, seen, self._acting, self._shortages
         ):
             name = situation.service.name
-            after[name] = assess(known.get(name), situation, self._delays)
+            is_late = situation.is_unobserved and self._is_answering(situation.service)
+            after[name] = assess(known.get(name), replace(situation, is_late=is_late), self._delays)
         return after
 
 

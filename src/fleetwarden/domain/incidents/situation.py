@@ -57,6 +57,7 @@ class Situation(Record):
     # Observations
     observed: ObservedService | None
     final: bool = False  # the observation will not be repeated, as with a resolved alert
+    is_late: bool = False  # the observation is missing, although the platform answers other calls
     shortage: Shortage | None = None
     first_start: bool = False  # the service has never been seen ready, or not since it was scaled to zero
     recurs: bool = False  # the service had an incident a short while ago

@@ -93,7 +93,7 @@ def _overdue_shortage(known: Fault | None, situation: Situation, delays: Delays)
     shortage = situation.shortage
     if shortage is None or situation.seen.presence is Presence.STOPPED_BY_OTHER:  # such a stop is reported as drift
         return None
-    gets_longer_delay = not shortage.outage or situation.is_frozen or situation.first_start
+    gets_longer_delay = not shortage.outage or situation.is_frozen or situation.first_start or situation.is_late
     if gets_longer_delay:
         delay = delays.other
     elif known is not None:
@@ -194,6 +194,9 @@ def _unobserved(known: Fault | None, situation: Situation, overdue: Shortage | N
     fault = unobserved(known, service.name, f"{service.substrate}@{service.host or ''}", since, delays)
     if fault is None:
         return None
+    if fault.kind is IncidentKind.UNOBSERVED and (known is None or known.opens_at > situation.now):
+        delay = delays.other if situation.is_late else delays.outage
+        fault = replace(fault, opens_at=fault.since + max(delay, OUTAGE_MIN))
     return replace(fault, group=service.group, managed=service.mode is not Mode.OBSERVE, total=service.replicas)
 
 

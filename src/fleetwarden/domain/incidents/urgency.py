@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.fleet import ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.incidents.model import Fault, Reason
+from fleetwarden.domain.incidents.model import Fault, IncidentKind, Reason
 from fleetwarden.domain.incidents.situation import RELAPSE, Delays, Situation, failed_at
 from fleetwarden.domain.incidents.states import Finding, Transition, outage_delay
 from fleetwarden.domain.records import Record
@@ -65,7 +65,8 @@ def _of_gap(fault: Fault, situation: Situation) -> Urgency:
     """
     unknown_status = situation.observed is not None and situation.observed.status is ServiceStatus.UNKNOWN
     critical = situation.shortage is not None or not unknown_status
-    return Urgency(reason=Reason.UNOBSERVED, at=fault.notify_at or fault.opens_at, critical=critical)
+    at = fault.opens_at if fault.kind is IncidentKind.UNOBSERVED else fault.notify_at or fault.opens_at
+    return Urgency(reason=Reason.UNOBSERVED, at=at, critical=critical)
 
 
 def _of_recovery(fault: Fault, situation: Situation) -> Urgency:

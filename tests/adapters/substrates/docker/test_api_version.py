@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from fleetwarden.adapters.substrates.docker.actions import clone
-from fleetwarden.adapters.substrates.docker.client.engine import Engine
+from fleetwarden.adapters.substrates.docker.client.engine import Engine, EngineError
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared
 from tests.adapters.substrates.recorded import replies
 
@@ -58,3 +58,13 @@ def test_the_supported_version_nearest_to_the_tested_one_is_used(oldest, newest,
     with engine_with(oldest, newest) as (server, engine):
         engine.get("/containers/app/json")
     assert server.used == used
+
+
+def test_only_a_call_that_succeeds_counts_as_an_answer():
+    answers = []
+    with engine_with("1.44", "1.52") as (_, engine):
+        engine.on_answer = lambda: answers.append(1)
+        engine.get("/containers/app/json")
+        with pytest.raises(EngineError):
+            engine.write("POST", "/containers/app/stop", None, {}, 5)
+    assert answers == [1]

@@ -59,6 +59,7 @@ from fleetwarden.ports.evidence import InstanceEvidence
 from fleetwarden.ports.system import Clock
 
 LOST_AFTER_S = 5.0
+ANSWERS_WITHIN_S = 30.0  # an engine that has answered a call this recently is only slow
 IMAGES_S = 4.0  # of a pass's 10 s. The images of the remaining workloads are kept by later passes, or before an action
 
 
@@ -128,6 +129,15 @@ class DockerFleetObserver:
             known = (each for (at, _), each in self._endpoints.items() if at == address)
             return min((each.events.unchanged_s for each in known), default=0.0)
 
+    def is_answering(self, service: Service) -> bool:
+        """See `RemoteObserver`."""
+        if not self.serves(service):
+            return False
+        endpoint = self.endpoint(spec_of(service))
+        if endpoint.answered_at is None or endpoint.rejects_reads:
+            return False
+        return self._clock.monotonic() - endpoint.answered_at < ANSWERS_WITHIN_S
+
     def batches(self, services: Sequence[Service]) -> list[list[Service]]:
         """The served services, grouped by the bulk read that covers them."""
         groups: dict[object, list[Service]] = {}
@@ -145,7 +155,9 @@ class DockerFleetObserver:
             endpoint = self.endpoint(spec)
             try:
                 found = list((self._swarm if spec.swarm else self._containers)(endpoint, batch, at))
+                endpoint.rejects_reads = False
             except EngineError as error:
+                endpoint.rejects_reads = error.status is not None
                 errors.append(error)
                 found = [self._unknown(service, str(error), at) for service in batch]
             finally:

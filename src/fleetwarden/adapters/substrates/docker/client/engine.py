@@ -7,7 +7,7 @@ import base64
 import json
 import os
 import re
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from copy import copy
 from importlib.util import find_spec
@@ -65,12 +65,15 @@ class Engine:
         self._connected: APIClient | None = None
         self.is_podman = False  # known once it is connected
         self.acting = False  # its plane may send more than reads
+        self.on_answer: Callable[[], None] = lambda: None  # called after each read or write that has succeeded
         self._last_event_s = 0
 
     def read(self, path: str, /, **query: object) -> bytes:
         with self._client() as client:
             path = podman.path(path) if self.is_podman else path
-            return self._send(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
+            content = self._send(client, "GET", path, params=query, timeout=READ_TIMEOUT_S).content
+            self.on_answer()
+            return content
 
     def _send(self, client: APIClient, method: str, path: str, **options: Any) -> Response:
         """Repeat a request that Podman has rejected only because of a race of its own."""
@@ -153,6 +156,7 @@ class Engine:
         content = {"data" if isinstance(body, bytes) else "json": body}
         with self._client() as client:
             response = self._send(client, method, path, params=query, timeout=timeout_s, headers=headers, **content)
+            self.on_answer()
             reply = {} if response.content.strip() in (b"", b"OK") else response.json()  # Podman may send that word
             return reply if isinstance(reply, dict) else {}  # the removal of an image returns a list
 

@@ -69,6 +69,9 @@ class Endpoint:
     ) -> None:
         self.engine = engine
         self.clock = clock
+        self.answered_at: float | None = None  # monotonic; of any call
+        self.rejects_reads = False  # the engine has answered its latest observation with an error
+        engine.on_answer = self._note_answer
         self.state = EndpointState(state_file)
         self.rollouts = RunningRollouts()
         self.checks = ExternalChecks(self.state, clock, environment)
@@ -104,6 +107,9 @@ class Endpoint:
         self.addressing = Lock()  # held while placeholders occupy addresses
         self.stopping: set[str] = set()  # the ids of the containers that the plane is stopping or restarting
         self._acting: list[set[str]] = []  # for each action in progress, the selectors of its containers
+
+    def _note_answer(self) -> None:
+        self.answered_at = self.clock.monotonic()
 
     def _wake_for(self, container: Container) -> None:
         self.rollouts.wake_for(container.name, container.labels)
