@@ -11,8 +11,9 @@ from datetime import tzinfo
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, seconds
-from fleetwarden.domain.incidents.evidence import cause_and_output
+from fleetwarden.domain.incidents.evidence import cause_and_output, later_output
 from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason
+from fleetwarden.domain.incidents.remedies import DOES_NOT_FIT
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.agenda import ReportLine, Topic, local_time
@@ -112,7 +113,7 @@ def incident_open(facts: IncidentFacts, zone: tzinfo, speaker: Speaker) -> Text:
     return Text(
         title=_titled(_impact(facts), _trouble(facts), _call(facts)),
         cause=cause,
-        output=output,
+        output=_both_errors(facts) or output,
         details=_sentences(details),
         step=incident.steps[0].label if incident.steps else "",
     )
@@ -122,6 +123,17 @@ def _evidence(incident: Incident, speaker: Speaker) -> tuple[str, str]:
     """Return the cause of an incident in words, and the service's own words. Either may be ""."""
     cause, output = cause_and_output(incident)
     return "" if cause is None else speaker.whole(cause), output
+
+
+def _both_errors(facts: IncidentFacts) -> str:
+    """Quote a failed release and the earlier version that has crashed after it, or return "" without both."""
+    failed = facts.failed
+    if failed is None or failed.release.failure is None or not failed.runs_earlier:
+        return ""
+    first, later = failed.release.failure.reason.output, later_output(facts.incident, failed.release.revision.version)
+    if not (first and later and facts.incident.subject == failed.service):
+        return ""
+    return f"{failed.version}: {first}; {failed.running}: {later}"
 
 
 def _notes(facts: IncidentFacts, speaker: Speaker, *, cause_is_shown: bool) -> list[str]:
@@ -169,6 +181,8 @@ def _trouble(facts: IncidentFacts) -> str:
             failed.version if is_named else f"{failed.service} {failed.version.removeprefix(f'{failed.service}:')}"
         )
         event = f"{version} {failed.release.ending}"
+        if any(step.ref == DOES_NOT_FIT for step in incident.steps):
+            return f"{event}, and {failed.running} fails too on its data"
         if any(fault.reason is Reason.MIGRATED_DATA for fault in facts.faults.values()):
             return f"{event}, and {failed.running} may not fit the data"
         if failed.running_has_served:

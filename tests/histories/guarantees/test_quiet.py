@@ -9,6 +9,7 @@ from fleetwarden.adapters.substrates.docker.observer import DockerFleetObserver
 from fleetwarden.controllers.notifications.records import StoredRecords
 from fleetwarden.domain.messages import review
 from tests.histories.guarantees import configuration
+from tests.histories.guarantees.simulated.compose import Compose
 from tests.histories.guarantees.simulated.engine import refusal
 from tests.histories.guarantees.simulated.world import SimulatedWorld
 from tests.histories.guarantees.story import COMPOSE, Event, Shape, Story
@@ -140,6 +141,26 @@ def test_a_deploy_that_fails_after_a_rollback_is_not_blamed_on_that_rollback(mon
     assert {each.running_has_served for each in failures if each and each.version == "3.0"} == {False}
 
 
+def test_the_page_for_an_old_version_that_fails_on_data_without_a_copy_quotes_both_errors(monkeypatch):
+    def logs(engine, name, *_):
+        return f"FATAL: error of build {engine._named(name).process.build.number}"
+
+    monkeypatch.setattr(Compose, "get_containers_logs", logs)
+    database = "DATABASE_URL=postgres://elsewhere/app"
+    with running(replace(WEB, volume=True, database=database, rollout=(("snapshot", ("/data",)),))) as world:
+        release(world, "crash")
+        while all(run.build.number == 1 for run in world.runs("web")):
+            world.wait(1)
+        with during(world, "failing_starts", "web"):
+            assert heard(world, 400) == [
+                ("high", "web is down: 2.0 failed, and 1.0 may not fit the data. Action needed"),
+                ("normal", "web is down: 2.0 failed, and 1.0 fails too on its data. Action needed"),
+            ]
+        for words in ("error of build 2", "error of build 1", "had no copy"):
+            assert words in body(world), body(world)
+        assert "equalled" not in body(world)
+
+
 def test_an_outage_of_a_registry_is_one_message():
     with running(*THREE) as world, during(world, "registry_outage"):
         [(_, title)] = heard(world, 3600)
@@ -183,6 +204,12 @@ def test_repairs_are_lines_of_a_report_until_they_are_one_warning():
             world.wait(700)
         repaired = ("low", "web was restarted")
         assert heard(world) == [repaired, repaired, ("normal", "web has needed 3 restarts within a day (it is up)")]
+
+
+def test_the_restart_of_a_hung_database_is_a_line_of_a_report():
+    with running(replace(WEB, volume=True)) as world:
+        world.begin(Event(0, "hang", "web"), None)
+        assert heard(world, 700) == [("low", "web was restarted")]
 
 
 def test_an_outage_is_one_page_and_one_resolve():

@@ -44,7 +44,7 @@ def outcome_behind(tx: Tx, incident: Incident) -> ReleaseOutcome | None:
 
 def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
     parts = _parts(tx, history, failed)
-    names, current = version_names(tx, list(parts)), history.current or failed
+    names, current = version_names(tx, list(parts)), _in_place(history, history.current or failed)
     first_run = min(each.number for each in history.releases if each.revision.matches(current.revision))
     has_undone_it = current.is_rollback and current.number > failed.number  # an earlier rollback undid another
     rollback = record_of(tx, current) if current.is_rollback else None
@@ -54,7 +54,8 @@ def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
         release=failed,
         version=short(failed.name, names.get(history.service, {})) or "a release",
         runs={  # a release counts as running from the beginning of its rollout, before it has replaced anything
-            name: short((own.released or own.current or part).name, names.get(name, {})) or "another revision"
+            name: short(_in_place(own, own.released or own.current or part).name, names.get(name, {}))
+            or "another revision"
             for name, (own, part) in parts.items()
         },
         runs_earlier=current.is_rollback or first_run < failed.number,
@@ -74,6 +75,11 @@ def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
         running_has_served=has_undone_it and current.ready_at is not None,
         declared_by=str(rollback.outcome.evidence.get(STILL_DECLARED_BY, "")) if rollback and rollback.outcome else "",
     )
+
+
+def _in_place(history: History, release: Release) -> Release:
+    """Return the release, or the one that its own rollout has put back, even if that one does not start."""
+    return next((each for each in (release, *history.before(release)) if not each.undone), release)
 
 
 def people_of(tx: Tx, history: History, release: Release) -> People:

@@ -20,6 +20,13 @@ def cause_and_output(incident: Incident) -> tuple[Reason | None, str]:
     return cause, (cause.output if cause else "") or _telling_line(incident)
 
 
+def later_output(incident: Incident, failed_version: str) -> str:
+    """Return the words of another version that has crashed since the failed one, as after its rollback, or ""."""
+    output = incident.output
+    is_of_other = output is not None and output.shows_crash and output.version not in ("", failed_version)
+    return _telling_line(incident) if is_of_other else ""
+
+
 def _telling_warning(incident: Incident) -> Reason | None:
     """Quote the platform's latest warning, unless the cause does. A back-off only repeats that the replica fails."""
     warnings = () if incident.output is None else incident.output.warnings

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.grouping import Group, roots
 from fleetwarden.domain.incidents.model import Fault, Handler, Incident, Reason, ReleaseState
-from fleetwarden.domain.incidents.remedies import news_key
+from fleetwarden.domain.incidents.remedies import DOES_NOT_FIT, MAY_NOT_FIT, news_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.next_steps import APPROVALS, ROLLBACKS, Verb
 from fleetwarden.domain.records import Record
@@ -205,8 +205,8 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
             return False
         case Verb.CLEAR_BREAKER:
             return bool(group.storms)
-        case _:
-            return True
+        case _:  # a crash loop serves for moments, which is no news
+            return not (step.ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT))
 
 
 def _has_approval_expired(incident: Incident, group: Group) -> bool:

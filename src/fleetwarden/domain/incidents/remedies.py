@@ -12,6 +12,7 @@ from fleetwarden.domain.incidents.model import NextStep
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.next_steps import DECISIONS, ROLLBACKS, Verb, command_of
 
+MAY_NOT_FIT, DOES_NOT_FIT = "migrated", "unfit"  # the refs of the advice for an old revision on migrated data
 _IF_STUCK = "If it is stuck, roll it back"
 _PREVIOUS = "its previous revision"
 _VERBS = {Kind.ROLLBACK.value: "roll it back"}
@@ -145,7 +146,7 @@ def try_it(service: str, action: str, backup_at: Micros | None) -> NextStep:
     `action` is the id of the failed deploy, or "". `backup_at` is the start of that deploy, if it made a backup.
     """
     step = read_outcome(service, action) if action else inspect(service)
-    return replace(step, label=f"Try it. If it fails, release a fix or restore {_backup(backup_at)}", ref="migrated")
+    return replace(step, label=f"Try it. If it fails, release a fix or restore {_backup(backup_at)}", ref=MAY_NOT_FIT)
 
 
 def confirm(service: str) -> NextStep:
@@ -155,7 +156,7 @@ def confirm(service: str) -> NextStep:
 
 def fix_forward(service: str, backup_at: Micros | None = None) -> NextStep:
     """Return the step that advises a fix or a restore, for an old revision that fails on migrated data."""
-    return _step(Verb.LIST_UPDATES, service, f"Release a fix, or restore {_backup(backup_at)}", ref="migrated")
+    return _step(Verb.LIST_UPDATES, service, f"Release a fix, or restore {_backup(backup_at)}", ref=DOES_NOT_FIT)
 
 
 def _backup(at: Micros | None) -> str:
