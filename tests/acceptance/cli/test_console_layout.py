@@ -20,6 +20,22 @@ def fleet(tmp_path):
         made.stop()
 
 
+def test_a_phone_shows_ready_counts_outcomes_and_log_tools_whole(fleet):
+    is_whole = """(found) => found.length > 0 && found.every((each) => {
+        const box = each.getBoundingClientRect();
+        return box.width > 0 && box.right <= innerWidth && each.scrollWidth <= each.clientWidth + 1;
+    })"""
+    parts = {
+        "/": "td.ready",
+        "/updates": ".past .what",
+        "/services/shop-web/logs": ".log-tools > :is(label, a, #pause)",
+    }
+    with console(fleet, "/", **PHONE) as page:
+        for path, selector in parts.items():
+            page.goto(path)
+            assert page.locator(selector).evaluate_all(is_whole), path
+
+
 def test_no_page_overflows_and_an_update_is_approved_without_scrolling(fleet):
     [update] = [each for each in fleet.pending() if each.request.target == "wiki-web"]
     pages = (

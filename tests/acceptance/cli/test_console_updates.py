@@ -71,6 +71,18 @@ def test_cards_and_banners_that_come_and_go_move_no_button(fleet):
         assert [each.id for each in fleet.pending()] == ["A-3"]
 
 
+def test_the_place_of_an_ended_card_goes_although_the_person_stays_active(fleet):
+    fleet.policy(restart="approval_required")
+    fleet.start(web={}, api={})
+    request(fleet, "restart", "web")
+    request(fleet, "restart", "api")
+    with console(fleet, "/approvals") as page:
+        page.evaluate("() => { setInterval(() => dispatchEvent(new Event('pointermove')), 50); }")
+        reject(fleet, "A-1")
+        expect(page.locator("[data-gone]")).to_have_count(1)
+        expect(page.locator("[data-gone]")).to_have_count(0)
+
+
 def test_a_new_next_step_does_not_take_the_place_of_the_old_one(fleet):
     fleet.policy(restart="approval_required")
     fleet.start(web={})

@@ -24,6 +24,9 @@ def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story)
         [approval] = pending(world)
         assert "Waiting for approval Roll back queue to 1.0?" in user.open("/updates")
         world.command("approvals", "grant", approval["id"], "--reason", "a test")
+        until(world, lambda: world.get("/incidents/INC-1")["outcome"]["later_writes"])
+        user.open("/inbox")
+        copy_page = user.follow("Later writes of web")
         until(world, lambda: world.get("/incidents?state=resolved")["items"])
         [incident] = [world.get(f"/incidents/{each['id']}") for each in world.get("/incidents")["items"]]
         outcome = incident["outcome"]
@@ -38,6 +41,9 @@ def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story)
         for shown in (user.open("/incidents/INC-1/markdown"), user.open("/updates"), user.open("/incidents/INC-1")):
             assert ("shop-queue-1 crashed" in shown, "rollback approved by a" in shown) == (True, True), shown
         assert (bool(user.follow("Open the copy with the later writes of web")), user.status) == (True, 200)
+        later_writes = outcome["later_writes"]["web"]
+        user.open("/services/web")
+        assert (later_writes in copy_page, f'/services/web/snapshots/{later_writes}"' in user.page) == (True, True)
         user.open(f"/records/{failure['ref']}")
         assert "queue 2.0 failed" in user.follow("See the incident")
 

@@ -2,7 +2,14 @@
 
 import re
 
+import pytest
+from msgspec.structs import replace
+
 from fleetwarden.app.auth.identity import local_admin
+from fleetwarden.controllers.state import concerns
+from fleetwarden.domain.concerns import Concern, Topic
+from fleetwarden.domain.errors import Conflict
+from fleetwarden.domain.reasons import untyped
 
 
 def restart(fleet, name):
@@ -43,6 +50,40 @@ def test_activity_finds_an_action_by_its_approver_and_quotes_no_requester_for_a_
     assert "Restart db" in user.open("/activity?topic=restarts&person=oncall1")
     assert "Restart db" not in user.open("/activity?topic=restarts&person=nobody")
     assert user.open("/activity").count("a stale cache") == 1
+
+
+def test_two_freezes_of_one_service_are_named_once(fleet):
+    fleet.start(web={}, db={})
+    for name in ("ada", "bob"):
+        caller = replace(local_admin(), person=name)
+        fleet.plane.administration.freeze(caller, reason="", for_s=None, scope="service", value="web")
+    assert "Partly frozen: service web." in fleet.user().open("/").replace(" .", ".")
+
+
+def test_a_request_for_a_busy_service_names_the_action_in_words(fleet):
+    fleet.policy(restart="auto", stop="auto")
+    fleet.start(cache={})
+    fleet.plane.proposing.propose(local_admin(), kind="restart_service", target="cache", params={}, reason="a test")
+    with pytest.raises(Conflict, match=r"the restart of cache is about to begin \(X-1\)"):
+        fleet.plane.proposing.propose(local_admin(), kind="stop_service", target="cache", params={}, reason="a test")
+
+
+def test_a_warning_without_a_step_has_a_title_in_words_and_a_button(fleet):
+    fleet.start(worker={})
+    concern = Concern(topic=Topic.SHORTFALL, name="worker", subject="worker", reason=untyped("it is at its max"))
+    fleet.plane.store.transact("a test", lambda tx: concerns.report(tx, concern))
+    user = fleet.user()
+    assert "worker: too few replicas for its load" in user.open("/inbox")
+    assert (bool(user.follow("Open worker")), user.status) == (True, 200)
+
+
+def test_a_start_that_is_done_does_not_read_as_never_started(fleet):
+    fleet.policy(start="auto")
+    fleet.start(web={})
+    fleet.services(web={}, worker={})
+    fleet.run(20)
+    shown = fleet.user().open("/activity")
+    assert ("Start worker" in shown, "never started" in shown) == (True, False)
 
 
 def test_a_row_of_the_updates_tells_who_deployed_from_who_rolled_back(fleet):

@@ -244,14 +244,15 @@ def target_unreserved(context: PolicyContext, subject: Subject) -> Block | None:
 def busy_with(record: OutboxRecord, kind: str) -> Block:
     """The block that an open record puts on an action of this kind on its target."""
     unknown, target = record.state is OutboxState.RECOVERY_PENDING, record.request.target
-    state = {"recovery_pending": "outcome unknown", "prepared": "about to begin"}.get(record.state, record.state.value)
-    note = record.note
+    state = "has an unknown outcome" if unknown else "is running"
+    state = "is about to begin" if record.state is OutboxState.PREPARED else state
+    note = record.note and f": {record.note}"
     if record.rollout is not None and not unknown:
-        waiting = "" if record.rollout.wait is None else f"{record.rollout.wait.text}; "
-        note = f"{waiting}see {command_of(Verb.SHOW_ROLLOUT, target)}"
+        waiting = "" if record.rollout.wait is None else f": {record.rollout.wait.text}"
+        note = f"{waiting} ({command_of(Verb.SHOW_ROLLOUT, target)})"
     return Block(
         cause=Cause.UNKNOWN_OUTCOME if unknown else Cause.BUSY,
-        reason=f"{record.id} ({record.request.kind}) of {target} is {state}" + (f" ({note})" if note else ""),
+        reason=f"the {record.request.kind.removesuffix('_service')} of {target} {state} ({record.id}){note}",
         service=target,
         kind=kind,
         ref=record.id,

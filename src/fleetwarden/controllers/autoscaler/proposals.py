@@ -35,6 +35,7 @@ PERIOD_MAX: Micros = 1800 * SECOND  # the longest period of `behavior`
 
 
 Refusal = Callable[[ActionRequest, Service], str | None]
+_AGGREGATIONS = {Aggregation.FLEET_TOTAL: "in all", Aggregation.PER_REPLICA: "per replica"}
 
 
 class ScaleCandidate(Record):
@@ -347,7 +348,7 @@ def _floor(service: Service, floor: int, fallback: int) -> str:
 
 def _reason(mover: ScaleCandidate) -> str:
     parts = [
-        f"{reading.signal} {reading.value:g} {reading.unit} ({reading.aggregation.value}, target {target:g})"
+        f"{reading.signal} {reading.value:g} {reading.unit} ({_AGGREGATIONS[reading.aggregation]}, target {target:g})"
         for reading, target in zip(mover.readings, mover.targets, strict=True)
         if isinstance(reading, Sample)
     ]

@@ -1,6 +1,7 @@
 """Everything that waits for a person, each thing once: an approval that is an incident's step appears with that."""
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -89,12 +90,16 @@ class Inbox:
 
     def _incident(self, incident: Item) -> Card:
         is_declared = self._visit.plane.fleet.declares(incident["service"])
-        return cards.incident_card(incident, Steps(self._visit, incident).cards(), with_logs=is_declared)
+        steps = Steps(self._visit, incident)
+        card = cards.incident_card(incident, steps.cards(), with_logs=is_declared)
+        return replace(card, buttons=[*steps.later_writes(), *card.buttons])
 
     def _concern(self, concern: Item) -> Card:
         name, step = concern["service"] or "", concern["step"]
         is_declared = self._visit.plane.fleet.declares(name)
         buttons = [] if step is None else buttons_of(self._visit, Verb(step["verb"]), name)
+        command = step["command"] if step and not buttons else ""
+        buttons = buttons or buttons_of(self._visit, Verb.EXPLAIN, name)  # the service's page has its other actions
         topic = _TITLES.get(concern["topic"]) or concern["topic"].replace("_", " ")
         return Card(
             id=f"concern-{concern['key']}",
@@ -103,7 +108,7 @@ class Inbox:
             page=concern["link"] or (f"/services/{name}" if is_declared else ""),
             at=concern["since"],
             lines=[concern["text"]],
-            command=step["command"] if step and not buttons else "",
+            command=command,
             help_for=[concern["text"]],
             buttons=buttons,
         )

@@ -8,6 +8,7 @@ from typing import Any
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses.incidents import IncidentStep
 from fleetwarden.domain.actions import Kind
+from fleetwarden.domain.incidents.model import IncidentKind
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.next_steps import APPROVALS, DECISIONS, PROPOSALS, ROLLBACKS, Verb
 from fleetwarden.presentation.labels import act, counted, requester
@@ -97,6 +98,14 @@ class Steps:
         """The ids of the pending approvals that its first step grants."""
         first = [self._as_requested(step) for step in self._incident["next_steps"][:1]]
         return [each["short_id"] for step in first if step["verb"] in APPROVALS for each in self._pending(step)]
+
+    def later_writes(self) -> list[Button]:
+        """The links to the copies with the writes that the restore of a failed release has set aside."""
+        outcome = self._detail()["outcome"] if self._incident["kind"] == IncidentKind.FAILED_RELEASE else None
+        return [
+            Button(label=f"Later writes of {name}", page=f"/services/{name}/snapshots/{snapshot}")
+            for name, snapshot in (outcome["later_writes"] if outcome else {}).items()
+        ]
 
     def _service(self, step: IncidentStep) -> str:
         return step["service"] or str(self._incident["service"])
