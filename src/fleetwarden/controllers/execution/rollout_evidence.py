@@ -18,6 +18,7 @@ from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
+from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.database_errors import shows_database_outage
 from fleetwarden.domain.releases.revisions import known_from
 from fleetwarden.domain.releases.versions import CHECK_FAILED
@@ -168,7 +169,7 @@ class RolloutEvidence:
         is_due = at - read_at >= DEPENDENCIES_EVERY or (urgent and not outage)
         if service.depends_on and is_due:
             released_at = record.started_at if record.rollout.release else None
-            outage = self._among_dependencies(_without_companions(service, record.rollout), released_at, read_at)
+            outage = self._among_dependencies(_without_own_stops(service, record), released_at, read_at)
             self._outages[record.seq] = at, outage
         return outage
 
@@ -205,9 +206,11 @@ class RolloutEvidence:
         return not database_is_healthy(dependencies, self._observations.look(dependencies).seen)
 
 
-def _without_companions(service: Service, rollout: Rollout) -> Service:
-    """Drop the dependencies that the rollout has stopped and started itself, since that was no outage."""
-    if not rollout.stopped or rollout.protection is None:
+def _without_own_stops(service: Service, record: OutboxRecord) -> Service:
+    """Drop the dependencies that the release has stopped and started itself, since that was no outage."""
+    rollout, application = record.rollout, application_of(record.request)
+    if rollout is None or not rollout.stopped:
         return service
-    companions = {each.name for each in rollout.protection.companions}
-    return replace(service, depends_on=tuple(name for name in service.depends_on if name not in companions))
+    companions = () if rollout.protection is None else rollout.protection.companions
+    own = {*(each.name for each in companions), *(() if application is None else application.names)}
+    return replace(service, depends_on=tuple(name for name in service.depends_on if name not in own))
