@@ -43,6 +43,7 @@ def _protection(request: ActionRequest, effect: Effect) -> str:
 
 def _warnings(effect: Effect, time_of: Callable[[Micros], str]) -> list[str]:
     found = [f"{name} now has another image, and may not read the copy" for name in effect.changed_servers]
+    found += [f"{name} was updated since, and may not work on the older data" for name in effect.updated_since]
     if effect.unrestored:
         found.append(f"{names_of(effect.unrestored)} had no copy, and is not restored")
     if effect.failed_at:

@@ -53,3 +53,17 @@ def test_a_grant_does_not_cover_a_stop_that_was_not_shown():
         assert (again["effect"]["stops"], world.interruptions) == ("web stops while the data is copied", [])
         world.command("approvals", "grant", again["id"], "--reason", "a test")
         until(world, lambda: [run.build.number for run in world.runs("web")] == [2, 2])
+
+
+@pytest.mark.deep
+def test_the_restore_of_a_database_names_the_application_that_was_updated_since():
+    database = replace(WEB, name="db", is_companion=True)
+    with released(Story(COMPOSE, (database, replace(WEB, needs="db")), ()), "good") as (world, _):
+        for name, number in (("db", 3), ("web", 4)):
+            world.wait(90)
+            world.begin(Event(0, "release", name), Build(number))
+            until(world, lambda name=name, number=number: [run.build.number for run in world.runs(name)] == [number])
+        world.wait(60)
+        assert world.command("rollback", "db", "--with-data", "--reason", "a test")[0] == 0
+        [approval] = pending(world)
+        assert approval["effect"]["warning"] == "web was updated since, and may not work on the older data"

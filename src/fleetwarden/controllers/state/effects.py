@@ -3,7 +3,7 @@
 from fleetwarden.controllers.state.overrides import may_pin, replaced_by_pin
 from fleetwarden.domain.actions import ActionRequest
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.reconciliation.effect import Effect, of_rollout, with_effect
+from fleetwarden.domain.reconciliation.effect import Effect, of_rollout, with_effect, with_later_updates
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.versions import ROLLOUTS
 from fleetwarden.ports.stores import Tx
@@ -15,7 +15,8 @@ def effect_of(tx: Tx, request: ActionRequest, service: Service | None) -> Effect
         return None
     if request.kind in ROLLOUTS:
         application = application_of(request)
-        return of_rollout(request, tx.releases.these(application.names if application else [request.target]))
+        effect = of_rollout(request, tx.releases.these(application.names if application else [request.target]))
+        return with_later_updates(effect, request, tx.releases.these(None).values()) if effect.copied_at else effect
     if not may_pin(request):
         return None
     override = replaced_by_pin(tx, request, service)

@@ -18,6 +18,7 @@ from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import History, Release
 from fleetwarden.domain.releases.rollback_decision import changed_servers
 from fleetwarden.domain.releases.versions import SNAPSHOT
+from fleetwarden.domain.rollouts.reservations import selector_of
 from fleetwarden.domain.sentences import listed
 
 FACT = "effect"
@@ -33,6 +34,7 @@ class Effect(Record, omit_defaults=True):
     copied_at: Micros = 0  # the time of that data, if a release has taken those copies
     unrestored: tuple[str, ...] = ()  # the places that those copies lack
     changed_servers: tuple[str, ...] = ()  # they now have another image than at the time of those copies
+    updated_since: tuple[str, ...] = ()  # they use that data, and keep a version from after those copies
     ends_override_of: str = ""  # another person, whose override the request replaces
     failed_at: Micros = 0  # when the requested version last failed on this service
 
@@ -101,6 +103,18 @@ def _with_restore(
         unrestored=_names(gap.name for release in copied.values() for gap in release.gaps),
         changed_servers=_names(each.name for each in changed_servers(companions, present)),
     )
+
+
+def with_later_updates(effect: Effect, request: ActionRequest, histories: Iterable[History]) -> Effect:
+    """Add the other services whose database server the request restores, and that were updated since its copy."""
+
+    def is_later(release: Release) -> bool:
+        companions = release.protection.companions if release.protection else ()
+        uses_data = any(each.is_server and selector_of(request) in each.selectors for each in companions)
+        return uses_data and release.runs and release.is_deploy and release.stopped_at > effect.copied_at
+
+    others = (each for each in histories if each.service not in effect.moves)
+    return replace(effect, updated_since=_names(each.service for each in others if any(map(is_later, each.releases))))
 
 
 def _copied_by(history: History, request: ActionRequest) -> Release | None:

@@ -23,7 +23,7 @@ def reserving(request: ActionRequest, running: Iterable[OutboxRecord]) -> Outbox
     """
     for record in _others(request, running):
         rollout = record.rollout
-        if rollout is None or _selector(request) not in rollout.reserved:
+        if rollout is None or selector_of(request) not in rollout.reserved:
             continue
         if request.kind in ROLLOUTS or rollout.stage in _COMPANIONS_STOP:
             return record
@@ -35,7 +35,7 @@ def occupying(own: OutboxRecord, companions: Collection[str], running: Collectio
     assert own.rollout is not None
     others = _others(own.request, running)
     if has_begun(own.rollout):  # only a repair can have reached a companion since
-        return next((each for each in others if _selector(each.request) in companions and _is_at_work(each)), None)
+        return next((each for each in others if selector_of(each.request) in companions and _is_at_work(each)), None)
     if (holder := reserving(own.request, others)) is not None or own.request.kind not in ROLLOUTS:
         return holder
     members = _members(own.request)
@@ -74,11 +74,11 @@ def _lockstep(request: ActionRequest) -> Application | None:
     return application if application and (request.kind == Kind.DEPLOY or application.stops_for_s) else None
 
 
-def _selector(request: ActionRequest) -> str:
+def selector_of(request: ActionRequest) -> str:
     return str(request.identity.get("selector", ""))
 
 
 def _members(request: ActionRequest) -> set[str]:
     """Return the selectors of the request's target, and of the services that move with it."""
     application = _lockstep(request)
-    return {_selector(request), *(each.workload for each in (application.members if application else ()))} - {""}
+    return {selector_of(request), *(each.workload for each in (application.members if application else ()))} - {""}
