@@ -233,7 +233,7 @@ def test_an_engine_is_listed_after_a_change_when_that_has_settled_and_every_five
 def test_a_plane_leaves_the_images_and_snapshots_of_another_hosts_namesake_alone(shared, monkeypatch):
     asked = []
 
-    def note(_substrates, service):
+    def note(_substrates, service, *_):
         asked.append(service.host)
         return iter(())
 
@@ -247,7 +247,7 @@ def test_a_plane_leaves_the_images_and_snapshots_of_another_hosts_namesake_alone
     services = plane.configuration.current().fleet.services.values()
     assert sorted(service.host for service in services) == ["h1", "h2"]
     for service in services:
-        list(parts.image_changes(service))
+        list(parts.image_changes(service, ()))
         list(parts.expired_images(service))
         parts.snapshot_keeper(service)
     assert asked == ["h2"] * 3

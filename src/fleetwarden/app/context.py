@@ -1,6 +1,6 @@
 """The interface between a plane and its components: the context they are built from, and their lifecycle."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fleetwarden.app.settings import Settings
@@ -14,7 +14,7 @@ from fleetwarden.controllers.runtime.readiness import Readiness
 from fleetwarden.controllers.runtime.scheduler import Subscription, TickState
 from fleetwarden.controllers.runtime.wakeups import Wakeups
 from fleetwarden.controllers.runtime.worker import Handler
-from fleetwarden.domain.actions import ActionRequest, LeaseFence
+from fleetwarden.domain.actions import ActionRequest, LeaseFence, Revision
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.health import FleetHealthEvidence
 from fleetwarden.ports.configuration import ConfigurationSource
@@ -54,7 +54,7 @@ class ComponentContext:
     by_hand: bool  # the caller runs the passes, on its own thread
     reconciler_lease: Callable[[], LeaseFence | None]  # for use within a pass
     refusal: Callable[[ActionRequest, Service], str | None]  # why no actuator here can execute a request
-    image_changes: Callable[[Service], Iterator[ImageChange]]  # see `ImagePlanner`
+    image_changes: Callable[[Service, Collection[Revision]], Iterator[ImageChange]]  # see `ImagePlanner`
     expired_images: Callable[[Service], Iterator[ImageChange]]
     harmless_changes: Callable[[Service, str], tuple[str, ...] | None]
     probe_ports: Callable[[Service], bool]

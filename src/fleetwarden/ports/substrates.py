@@ -182,10 +182,11 @@ class ReplicaChooser(Protocol):
 class ImagePlanner(Protocol):
     """Optional part of a `Substrate` that pulls the updates of services which follow a registry."""
 
-    def image_changes(self, verified: Service, /) -> Iterator[ImageChange]:
+    def image_changes(self, verified: Service, released: Collection[Revision], /) -> Iterator[ImageChange]:
         """Yield the move of its tag and the removals of its old updates. Each is applied before the next is read.
 
-        It is called once the latest release is fully ready, and again when that has passed its watch.
+        It is called once the latest release is fully ready, and again when that has passed its watch. `released` has
+        the revisions that the service has run.
 
         Raises FleetError to be retried.
         """

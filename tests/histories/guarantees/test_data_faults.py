@@ -105,3 +105,26 @@ def test_a_member_that_is_still_rolling_out_joins_the_rollback_of_another():
         states = {(each["target"], each["kind"]): each for each in world.get("/actions")["items"]}
         assert states["queue", "rollback_service"]["started_at"] < states["web", "deploy_service"]["finished_at"]
         assert (rollbacks(world), builds(world), builds(world, "queue")) == (["succeeded"] * 2, [1] * 3, [1])
+
+
+def test_a_tag_moves_although_the_docker_state_is_lost_during_the_update():
+    after_the_stop = 28
+    story = Story(
+        COMPOSE, WITH_SNAPSHOT[:1], (Event(3, "release", "web", 0, "good"),), loses_state_at=(after_the_stop,)
+    )
+    with SimulatedWorld(story) as world:
+        world.start().begin(story.events[0], Build(2))
+        world.wait(200)
+        assert (builds(world), world.edges > after_the_stop) == ([2], True)
+        assert world.registry.images[world.managed.tags["localhost:5000/web:latest"]] == ("web", Build(2))
+
+
+def test_the_restart_of_another_member_does_not_excuse_a_crash():
+    web, queue = replace(WITH_SNAPSHOT[0], probed_by=""), replace(WITH_SNAPSHOT[1], needs="web")
+    with SimulatedWorld(Story(COMPOSE, (web, queue), ())) as world:
+        world.start().begin(Event(0, "release", "web"), Build(2))
+        wait_until(world, lambda: [run.build.number for run in world.runs("queue")] == [2])
+        world.begin(Event(0, "crash_all", "queue", 0, 1))
+        [failed] = wait_until(world, lambda: world.get("/watches?state=failed")["items"])
+        assert ("during its start" in failed["reason"], "dependency" in failed["reason"]) == (True, False), failed
+        assert [each["service"] for each in world.get("/quarantines")["items"]] == ["queue"]

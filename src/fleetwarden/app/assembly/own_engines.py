@@ -4,9 +4,10 @@ A service of another host names its engine as that host sees it, usually the loc
 host's engine, which may run a project of the same name.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from fleetwarden.app.assembly.substrates import Substrates
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import SnapshotKeeper
 from fleetwarden.ports.updates import ImageChange
@@ -16,8 +17,8 @@ class OwnEngines:
     def __init__(self, substrates: Substrates, is_here: Callable[[Service], bool]) -> None:
         self._substrates, self._is_here = substrates, is_here
 
-    def image_changes(self, verified: Service) -> Iterator[ImageChange]:
-        return self._substrates.image_changes(verified) if self._is_here(verified) else iter(())
+    def image_changes(self, verified: Service, released: Collection[Revision]) -> Iterator[ImageChange]:
+        return self._substrates.image_changes(verified, released) if self._is_here(verified) else iter(())
 
     def expired_images(self, service: Service) -> Iterator[ImageChange]:
         return self._substrates.expired_images(service) if self._is_here(service) else iter(())

@@ -96,11 +96,11 @@ class Substrates:
         watchers = (each for each in self._open.values() if isinstance(each, ChangeWatcher))
         return max((each.unchanged_s(source, options) for each in watchers), default=0.0)
 
-    def image_changes(self, verified: Service) -> Iterator[ImageChange]:
+    def image_changes(self, verified: Service, released: Collection[Revision]) -> Iterator[ImageChange]:
         """See `ImagePlanner`. Only substrates that may act are asked."""
         substrate: object = self._open[verified.substrate] if verified.substrate in self.actuators else None
         if isinstance(substrate, ImagePlanner):
-            yield from substrate.image_changes(verified)
+            yield from substrate.image_changes(verified, released)
         elif isinstance(substrate, ImageKeeper):
             yield ImageChange("move its tag and remove its old images", partial(_tidy, substrate, verified))
 

@@ -1,9 +1,9 @@
 """Move the tags of updates and remove old images, under the decision of each release and on record."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 
-from fleetwarden.domain.actions import Kind, Source
+from fleetwarden.domain.actions import Kind, Revision, Source
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound
 from fleetwarden.domain.fleet import Fleet, Mode, Service
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
@@ -22,7 +22,6 @@ ATTEMPTS_MAX = 3  # of a failing change, until the next watch ends
 RETRY_AFTER: Micros = 3_600 * SECOND  # a removal that the engine has refused
 EXPIRED_EVERY: Micros = 60 * SECOND
 EXPIRY = "no rollback needs it"  # in place of a decision
-_Changes = Callable[[Service], Iterator[ImageChange]]
 
 
 class ImageCleanup:
@@ -35,8 +34,8 @@ class ImageCleanup:
         self,
         store: Store,
         configuration: ConfigurationSource,
-        changes: _Changes,
-        expired: _Changes = lambda _: iter(()),
+        changes: Callable[[Service, Collection[Revision]], Iterator[ImageChange]],
+        expired: Callable[[Service], Iterator[ImageChange]] = lambda _: iter(()),
     ) -> None:
         self._store, self._configuration, self._changes = store, configuration, changes
         self._expired = expired
@@ -54,10 +53,15 @@ class ImageCleanup:
         due = self._store.read(lambda tx: self._due(tx, followers))
         for service, decision, verified in due:
             with suppress(FleetError):  # nothing is changed without the engine or the store, and the next pass retries
-                changes = (each for each in self._changes(service) if verified or not each.removes)
+                planned = self._changes(service, self._released(service))
+                changes = (each for each in planned if verified or not each.removes)
                 results = [self._apply(service, decision, change) for change in changes]
                 self._attempts_left[service.name] = 0 if all(results) else self._attempts_left[service.name] - 1
         return len(due)
+
+    def _released(self, service: Service) -> list[Revision]:
+        history = self._store.read(lambda tx: tx.releases.of(service.name))
+        return [each.revision for each in history.effective]
 
     def _remove_expired(self, fleet: Fleet) -> None:
         """Remove the images that no rollback needs any longer, at most once in `EXPIRED_EVERY`."""

@@ -68,12 +68,12 @@ class DockerSubstrate:
     def unchanged_s(self, source: str, options: Mapping[str, str]) -> float:
         return self.observer.unchanged_s(options.get("endpoint", LOCAL)) if source == "docker" else 0.0
 
-    def image_changes(self, verified: Service) -> Iterator[ImageChange]:
+    def image_changes(self, verified: Service, released: Collection[Revision]) -> Iterator[ImageChange]:
         spec = spec_of(verified)
         if spec.swarm:
             return
         try:
-            yield from tag_move(self.observer.endpoint(spec), spec.selector)
+            yield from tag_move(self.observer.endpoint(spec), spec.selector, released)
             yield from old_image_removals(self.observer.endpoint(spec), spec.selector)
         except EngineError as error:
             if error.status not in (401, 403):  # a proxy hides images

@@ -4,7 +4,7 @@ An update is pulled by its digest. Its tag moves on the engine once every replic
 rollback, so that `docker compose up` keeps what runs.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 
@@ -17,6 +17,7 @@ from fleetwarden.adapters.substrates.docker.workloads.configuration import defin
 from fleetwarden.adapters.substrates.docker.workloads.container import environment_of, wall_micros
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.adapters.substrates.docker.workloads.swarm import SwarmService, container_of
+from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.image_versions import own_labels
 from fleetwarden.domain.images import RunningImage, architecture, digest_in, image_in, parse_reference, unpinned
 from fleetwarden.ports.updates import ImageChange
@@ -79,7 +80,7 @@ def image_of_swarm(endpoint: Endpoint, swarm: SwarmService) -> RunningImage:
     return image
 
 
-def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
+def tag_move(endpoint: Endpoint, selector: str, released: Collection[Revision]) -> Iterator[ImageChange]:
     """Give the workload's image its tag, once, unless that names an image which the workload never ran."""
     containers = [each.container for each in endpoint.last.get(selector, ())]
     if len({(each.version, each.image_id) for each in containers}) != 1:
@@ -88,7 +89,7 @@ def tag_move(endpoint: Endpoint, selector: str) -> Iterator[ImageChange]:
     if reference is None or not reference.tag or endpoint.state.tagged(selector) == image_id:
         return
     named = local_id(endpoint.engine, unpinned(containers[0].version))
-    earlier = {image_in(revision.definition) for revision in endpoint.state.revisions(selector)}
+    earlier = {image_in(revision.definition) for revision in (*released, *endpoint.state.revisions(selector))}
     left = {endpoint.state.history(each.id).replaced_image for each in containers}  # which may never have served
     query = {"repo": reference.name, "tag": reference.tag}
 
