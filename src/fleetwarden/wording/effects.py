@@ -26,7 +26,9 @@ def effect_lines(request: ActionRequest, time_of: Callable[[Micros], str] = rfc3
 
 def _stops(effect: Effect) -> str:
     verb = "stop" if effect.stops[1:] else "stops"
-    return f"{_all(effect.stops)} {verb} while the data is {'restored' if effect.restores else 'copied'}"
+    text = f"{_all(effect.stops)} {verb} while the data is {'restored' if effect.restores else 'copied'}"
+    others = [each for each in effect.may_stop if each not in effect.stops]
+    return f"{text}; {_all(others)} may stop too, if the update finds a database in use there" if others else text
 
 
 def _restore(effect: Effect, time_of: Callable[[Micros], str]) -> str:

@@ -3,7 +3,7 @@
 import pytest
 
 from fleetwarden.domain.protection import names
-from fleetwarden.domain.protection.decision import protection
+from fleetwarden.domain.protection.decision import foreseen_protection, protection
 from fleetwarden.domain.protection.facts import Facts
 from fleetwarden.domain.protection.layout import Examination, Host, Mount, Reach, Workload
 from fleetwarden.domain.protection.record import Cause, Treatment
@@ -68,6 +68,13 @@ POSTGRES = container("db", "rows:/data", image="postgres:17")
 )
 def test_a_writable_mount_is_copied_whatever_its_path(given):
     assert record_of(container("web", given)).paths == (given.partition(":")[2],)
+
+
+def test_a_service_that_only_the_examination_can_show_to_be_a_server_is_foreseen_to_stop():
+    web, cron = container("web", needs=["store"]), container("cron", image="web", needs=["store"])
+    unknown = container("store", "rows:/data", image="acme")
+    record = foreseen_protection(Facts(host=Host([web, unknown, cron]), own=web, members=(web,)))
+    assert (stopped(record), record.may_stop) == ([], ("shop-cron", "shop-store"))
 
 
 @pytest.mark.parametrize("tree", ["/", "/etc", "/opt/stacks", "/var/lib/docker/volumes"])

@@ -22,6 +22,17 @@ def protection(facts: Facts) -> Protection:
     return record.with_places(replace(each, found=True) for each in record.places if each not in foreseen)
 
 
+def foreseen_protection(facts: Facts) -> Protection:
+    """Return the record from before an examination, with the services that the examination may make companions."""
+    record = protection(facts)
+    known = {each.service for each in record.companions}
+    suspects = {each.service for each in to_examine(facts) if each.project == facts.own.project} - known
+    if not suspects:
+        return record
+    possible = _decided(replace(facts, known_servers=(*facts.known_servers, *suspects))).companions
+    return replace(record, may_stop=tuple(each.name for each in possible if each.service not in known))
+
+
 def to_examine(facts: Facts) -> list[Workload]:
     """Return the containers with data that a member is linked to, so that a probe looks into them.
 

@@ -174,6 +174,7 @@ class Protection(Record, omit_defaults=True):
 
     places: tuple[Place, ...] = ()
     companions: tuple[Companion, ...] = ()
+    may_stop: tuple[str, ...] = ()  # the names of services that the update's examination may add to the companions
     uncopied: Cause | None = None  # why the update takes no snapshot at all
     backs_up: bool = False  # a command of the user's runs before each deploy
 

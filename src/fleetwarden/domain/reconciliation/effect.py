@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import IMPACT, ActionRequest, Kind
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.protection.record import Companion, Protection
-from fleetwarden.domain.reconciliation.impact import COMPANIONS, COPIES, target_of
+from fleetwarden.domain.reconciliation.impact import COMPANIONS, COPIES, MAY_STOP, target_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import History, Release
@@ -29,6 +29,7 @@ class Effect(Record, omit_defaults=True):
 
     moves: tuple[str, ...] = ()  # they get another version
     stops: tuple[str, ...] = ()  # all their replicas stop for a copy or a restore
+    may_stop: tuple[str, ...] = ()  # they stop too if the deploy's examination finds a database among them
     restores: tuple[str, ...] = ()  # their data is replaced, and the present data is kept as a copy
     snapshots: tuple[str, ...] = ()  # the ids of the copies that replace it
     copied_at: Micros = 0  # the time of that data, if a release has taken those copies
@@ -40,7 +41,7 @@ class Effect(Record, omit_defaults=True):
 
     def beyond(self, shown: Effect) -> str:
         """Say what this effect does that the shown one does not, or return ""."""
-        stops = [each for each in self.stops if each not in shown.stops]
+        stops = [each for each in self.stops if each not in (*shown.stops, *shown.may_stop)]
         moves = [each for each in self.moves if each not in shown.moves]
         restores = [each for each in self.restores if each not in shown.restores]
         is_other_copy = not restores and not set(self.snapshots) <= set(shown.snapshots)
@@ -73,6 +74,7 @@ def of_rollout(request: ActionRequest, histories: Mapping[str, History]) -> Effe
     companions = msgspec.convert(impact.get(COMPANIONS, ()), tuple[Companion, ...])
     stopped = [*members, *(each.name for each in companions)]
     effect = Effect(moves=_names(members), failed_at=_failed_at(request, histories.get(request.target)))
+    effect = replace(effect, may_stop=_names(impact.get(MAY_STOP, ())))
     stops_together = application is not None and bool(application.stops_for_s)
     if request.kind == Kind.ROLLBACK and (SNAPSHOT in request.params or stops_together):
         return _with_restore(replace(effect, stops=_names(stopped)), request, histories, companions)

@@ -20,6 +20,7 @@ from fleetwarden.domain.releases.revisions import DEFINITION, applies_edits
 from fleetwarden.domain.releases.versions import BACKS_UP, BEFORE_REPLICAS, DATA_STAYS, ROLLOUTS, SNAPSHOT, takes_copy
 
 FACT = IMPACT
+MAY_STOP = "may_stop"  # see `Protection.may_stop`
 COPIES, COMPANIONS = "copies", "companions"  # whether it stops for a copy or a restore, and what stops with it
 NAMED_MAX, LISTED_MAX = 5, 20
 _VERBS: Mapping[str, str] = {Kind.RESTART: "restarts", Kind.STOP: "stops"}
@@ -85,6 +86,8 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     if copies:
         companions = observed.protection.companions if observed.protection else ()
         fact |= {COPIES: True, COMPANIONS: json.decode(json.encode(companions))}
+    if kind == Kind.DEPLOY and copies and observed.protection and observed.protection.may_stop:
+        fact[MAY_STOP] = list(observed.protection.may_stop)
     if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
         fact["data"] = data
     if kind in ROLLOUTS and observed.synced_by:

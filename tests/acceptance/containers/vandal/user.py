@@ -16,6 +16,7 @@ class Account:
     """What the plane has said about one application.
 
     `questions` were approved before its release. `last_message` has the outcomes of its actions and its incidents.
+    `effects` has the kind and the shown effect of each action, and `outcomes` the outcome of each incident.
     """
 
     state: str = ""
@@ -24,6 +25,8 @@ class Account:
     has_approved_restore: bool = False
     last_message: str = ""
     copies: list[str] = field(default_factory=list)
+    effects: list[tuple[str, dict]] = field(default_factory=list)
+    outcomes: list[dict] = field(default_factory=list)
 
 
 class User:
@@ -61,6 +64,7 @@ class User:
                 self.accounts[project].state = f"{update['state']}: {update['reason']}"
                 self.accounts[project].outcome = outcomes.get(update["service"], "")
         self._read_messages(actions)
+        self._read_accounts(actions)
         self._list_copies(states)
 
     def _approve(self, approval):
@@ -82,6 +86,23 @@ class User:
             lines[subject.partition("-")[0]] += [*parts, *steps]
         for project, account in self.accounts.items():
             account.last_message = "\n".join(filter(None, lines[project]))
+
+    def _read_accounts(self, actions):
+        """An approval shows the effect for its whole application, so the other members' decisions do not count."""
+        approved = {(each["target"].partition("-")[0], each["kind"]) for each in actions if each["approval_id"]}
+        for action in actions:
+            project = action["target"].partition("-")[0]
+            if action["approval_id"]:
+                record = self._world.ask(f"/approvals/{action['approval_id']}")
+            elif (project, action["kind"]) not in approved or action["kind"] == "deploy_service":
+                record = self._world.ask(f"/decisions/{action['decision_id']}")
+            else:
+                continue
+            effect = {"moves": [action["target"]]} | record["evidence"].get("effect", {})
+            self.accounts[project].effects.append((action["kind"], effect))
+        for incident in self._items("/incidents"):
+            if outcome := self._world.ask(f"/incidents/{incident['id']}")["outcome"]:
+                self.accounts[outcome["service"].partition("-")[0]].outcomes.append(outcome)
 
     def _list_copies(self, services):
         for service in services:

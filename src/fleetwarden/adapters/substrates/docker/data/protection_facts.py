@@ -13,7 +13,7 @@ from fleetwarden.adapters.substrates.docker.spec import spec_of
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import same_tag
-from fleetwarden.domain.protection.decision import protection
+from fleetwarden.domain.protection.decision import foreseen_protection, protection
 from fleetwarden.domain.protection.facts import Facts
 from fleetwarden.domain.protection.layout import Host, Role
 from fleetwarden.domain.protection.record import Cause, Protection
@@ -74,7 +74,7 @@ def foreseen(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) 
         others = (each for each in host.project_of(facts.own) if each not in facts.members)
         followed = (each for each in others if any(selector in endpoint.sets for selector in each.selectors))
         twins = [each for each in followed if each.role is Role.SERVICE and same_tag(each.image, facts.own.image)]
-        records[key] = protection(replace(facts, members=(*facts.members, *twins)))
+        records[key] = foreseen_protection(replace(facts, members=(*facts.members, *twins)))
     return records[key]
 
 
