@@ -22,7 +22,6 @@ _ROLLOUT_COMMANDS = {
     Verb.ACCEPT: "Accept the current state",
     Verb.PROMOTE: "Let it go on",
     Verb.ABORT: "Abort the rollout",
-    Verb.ABORT_ROLLBACK: "Abort the rollback",
 }
 _PAGES = {  # the address and the label
     Verb.LOGS: ("/services/{service}/logs", "Open the logs"),
@@ -56,9 +55,9 @@ def buttons_of(visit: Visit, verb: Verb, service: str, record: str = "", reason:
         return [Button(label=label, page=page, about=service)] if is_known else []
     if not (service and visit.may_operate(service)):
         return []
-    if verb in _ROLLOUT_COMMANDS:
-        command = Verb.ABORT if verb is Verb.ABORT_ROLLBACK else verb
-        return [rollout_button(_ROLLOUT_COMMANDS[verb], service, command.value, reason)]
+    command = Verb.ABORT if verb is Verb.ABORT_ROLLBACK else verb
+    if command in _ROLLOUT_COMMANDS:
+        return [rollout_button(_ROLLOUT_COMMANDS[command], service, command.value, reason)]
     if verb is Verb.CLEAR_OVERRIDE:
         override = visit.plane.fleet.service(visit.caller, service)["overrides"]
         return [holds.clear_override_button(visit, service, override)] if override else []
