@@ -2,8 +2,11 @@
 
 import os
 from collections.abc import Mapping
+from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
+
+lazy from docker import auth
 
 
 class StoredLogin(NamedTuple):
@@ -29,9 +32,7 @@ def read_login(file: Path, environment: Mapping[str, str], registry: str) -> Sto
         return StoredLogin({}, f"{file} is a folder, as after mounting a file that did not exist")
     except OSError:
         return StoredLogin({})
-    try:
-        from docker import auth
-    except ImportError:
+    if find_spec("docker") is None:
         return StoredLogin({}, f"install fleetwarden with its docker extra to read {file}")
     in_file: dict[str, str] = {}
     try:

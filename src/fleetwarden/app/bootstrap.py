@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -123,11 +122,9 @@ from fleetwarden.ports.system import Clock, IdSource, Notifier
 from fleetwarden.store.capabilities import require_capabilities
 from fleetwarden.store.sqlite.engine import SqliteStore
 from fleetwarden.store.timekeeper import timekeeper_of
+lazy from fleetwarden.app.diagnostics.metrics import Metrics
 
 __all__ = ["Plane"]
-
-if TYPE_CHECKING:
-    from fleetwarden.app.diagnostics.metrics import Metrics
 
 
 log = structlog.get_logger(__name__)
@@ -718,8 +715,6 @@ class Plane:
     @cached_property
     def metrics(self) -> Metrics:
         """Built at the first scrape, so that an idle plane does not load the Prometheus client."""
-        from fleetwarden.app.diagnostics.metrics import Metrics
-
         return Metrics(
             self.clock,
             self.store,

@@ -14,6 +14,12 @@ from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.wall_time import from_wall, to_wall
 from fleetwarden.presentation.times import instant_of
+lazy from fleetwarden.app.actions.suggestion_report import suggestion_report
+lazy from fleetwarden.app.auth.identity import Unauthenticated, authenticate, local_admin
+lazy from fleetwarden.app.offline import Offline
+lazy from fleetwarden.domain.errors import Misconfigured
+lazy from fleetwarden.domain.identifiers import instant
+lazy from fleetwarden.ports.stores import Page
 
 Item = dict[str, Any]
 POLL_S = 0.25
@@ -166,8 +172,6 @@ class LocalBackend:
     """A backend that opens the store directly. `offline` is an `app.offline.Offline`."""
 
     def __init__(self, offline: Any) -> None:
-        from fleetwarden.app.auth.identity import local_admin
-
         self._lists, self._administration = offline.lists, offline.administration
         self._incidents, self._updates = offline.incidents, offline.updates
         self._store, self._configuration = offline.store, offline.configuration
@@ -176,8 +180,6 @@ class LocalBackend:
 
     def knows(self, secret: str | None) -> bool:
         """Whether a token is valid."""
-        from fleetwarden.app.auth.identity import Unauthenticated, authenticate
-
         try:
             return secret is not None and bool(authenticate(self._store, secret))
         except Unauthenticated:
@@ -187,9 +189,6 @@ class LocalBackend:
         return instant_of(to_wall(self._store.read(lambda tx: tx.now())))
 
     def page(self, topic: str, filters: Mapping[str, object]) -> Item:
-        from fleetwarden.domain.identifiers import instant
-        from fleetwarden.ports.stores import Page
-
         given: dict[str, Any] = {name: value for name, value in filters.items() if value is not None}
         if "since" in given:
             given["since"] = from_wall(instant(datetime.fromisoformat(str(given["since"]))))
@@ -212,9 +211,6 @@ class LocalBackend:
         return PolicyInForce(name, text, owners)
 
     def suggestions(self, progress: Callable[[float], None]) -> Item:
-        from fleetwarden.app.actions.suggestion_report import suggestion_report
-        from fleetwarden.domain.errors import Misconfigured
-
         configuration = self._configuration.current()
         if problems := configuration.policy_problems or configuration.last_good_fleet.error:
             raise Misconfigured(
@@ -275,8 +271,6 @@ def _named(scope: str, value: str) -> Item:
 @contextmanager
 def opened(settings: Any) -> Iterator[LocalBackend]:
     """Open a stopped plane's store for the duration of the block. Raises Misconfigured if a plane holds it."""
-    from fleetwarden.app.offline import Offline
-
     offline = Offline(settings)
     try:
         yield LocalBackend(offline)

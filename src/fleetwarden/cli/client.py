@@ -8,8 +8,13 @@ Authorization header.
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from pathlib import Path
+from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
+lazy import ssl
+lazy from email.utils import parsedate_to_datetime
+lazy from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+lazy from ssl import SSLContext
 
 from fleetwarden.cli.responses import PLANE_HEADER, NotAPlane, decoded
 from fleetwarden.domain.errors import (
@@ -23,12 +28,6 @@ from fleetwarden.domain.errors import (
     Retryable,
     StoreUnavailable,
 )
-
-if TYPE_CHECKING:
-    from http.client import HTTPConnection, HTTPResponse
-    from pathlib import Path
-    from ssl import SSLContext
-
 
 PREFIX = "/api/fleet"
 TIMEOUT_S = 30.0
@@ -144,8 +143,6 @@ class PlaneClient:
     def _response(
         self, method: str, target: str, sent: bytes | None, headers: dict[str, str]
     ) -> Iterator[HTTPResponse]:
-        from http.client import HTTPException
-
         connection = self._connection()
         connected = False
         try:
@@ -164,15 +161,11 @@ class PlaneClient:
             connection.close()
 
     def _connection(self) -> HTTPConnection:
-        from http.client import HTTPConnection, HTTPSConnection  # deferred: it imports ssl and email
-
         if self._secure:
             return HTTPSConnection(self._host, self._port, timeout=self._timeout_s, context=self._trust())
         return HTTPConnection(self._host, self._port, timeout=self._timeout_s)
 
     def _trust(self) -> SSLContext | None:
-        import ssl
-
         if self._certificate is None:
             return None
         context = ssl.create_default_context()
@@ -197,8 +190,6 @@ def _why(error: Exception) -> str:
 
 
 def _date(header: str | None) -> Any:
-    from email.utils import parsedate_to_datetime
-
     try:
         return None if header is None else parsedate_to_datetime(header)
     except ValueError:

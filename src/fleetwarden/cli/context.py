@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
 from threading import Event
-from typing import TYPE_CHECKING, Annotated, Any, Concatenate
+from typing import Annotated, Any, Concatenate
 from urllib.parse import urlsplit
 
 import typer
@@ -24,11 +24,18 @@ from fleetwarden.cli.backend import Backend, RemoteBackend, opened
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound, Retryable
-
-if TYPE_CHECKING:
-    from fleetwarden.app.settings import Settings
-    from fleetwarden.app.storage.data_dir import RunningPlane
-
+lazy from fleetwarden._secret_files import read_secret
+lazy from fleetwarden.app.settings import Settings, load_settings
+lazy from fleetwarden.app.storage.data_dir import (
+    RunningPlane,
+    database_file,
+    kept_token,
+    prepare_data_folder,
+    refuse_another_folder,
+    running_plane,
+    system_clock,
+)
+lazy from fleetwarden.cli.job_token import ActionsToken
 
 ConfigOption = Annotated[
     Path | None,
@@ -78,8 +85,6 @@ class Call:
     @cached_property
     def settings(self) -> Settings:
         """The settings of this folder.  Raises Misconfigured with every problem."""
-        from fleetwarden.app.settings import load_settings
-
         return load_settings(self.config, os.environ)
 
     @cached_property
@@ -100,8 +105,6 @@ class Call:
 
         Raises Misconfigured if it runs a different configuration folder than the one requested.
         """
-        from fleetwarden.app.storage.data_dir import refuse_another_folder, running_plane
-
         found = running_plane(self.settings)
         if found is not None and (self.config is not None or os.environ.get("FLEET_CONFIG")):
             refuse_another_folder(self.settings, found)
@@ -183,20 +186,13 @@ class Call:
                 raise
             return ""  # no local token; the remote plane will report that one is required
         if audience:
-            from fleetwarden.app.storage.data_dir import system_clock
-            from fleetwarden.cli.job_token import ActionsToken
-
             return ActionsToken(system_clock(), audience, os.environ)
         if running is None or _place(running.url) != _place(url):
             return ""
-        from fleetwarden.app.storage.data_dir import kept_token
-
         return self._setting("fleet_admin_token") or kept_token(self.settings) or ""
 
     def _renewed(self, token: str) -> Callable[[], str]:
         """Read the token's file for each request, since a platform may replace a short-lived token."""
-        from fleetwarden._secret_files import read_secret
-
         file = self.settings.fleet_token_file
 
         def current() -> str:
@@ -223,8 +219,6 @@ class Call:
 
     def prepare_store(self, *, makes: bool) -> None:
         """Check that a store exists, or with `makes` prepare its folder. Raises NotFound or Misconfigured."""
-        from fleetwarden.app.storage.data_dir import prepare_data_folder
-
         if makes:
             prepare_data_folder(self.settings)
         elif not self.has_store():
@@ -235,8 +229,6 @@ class Call:
 
     def has_store(self) -> bool:
         """Whether a store appears to exist, judged without opening it."""
-        from fleetwarden.app.storage.data_dir import database_file
-
         file = database_file(self.settings)
         return file is None or file.exists()
 

@@ -14,6 +14,7 @@ import traceback
 
 from fleetwarden.cli.terminal import Screen, clean
 from fleetwarden.domain.errors import FleetError, Misconfigured
+lazy from fleetwarden.cli.application import application
 
 DEBUG = "FLEETWARDEN_DEBUG"
 INTERRUPTED = 130  # shell convention for Ctrl-C
@@ -46,8 +47,6 @@ def _run() -> int:
             reconfigure(errors="replace")  # a terminal that lacks a character still gets the rest of the line
     # Keep log records out of command output. `up` installs its own handlers.
     logging.getLogger("fleetwarden").addHandler(logging.NullHandler())
-    from fleetwarden.cli.application import application
-
     try:
         application(*sys.argv[1:2])()
     except SystemExit as end:

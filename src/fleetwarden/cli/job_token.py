@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from http.client import HTTPException
 from urllib.parse import urlencode
+lazy from urllib.request import Request, urlopen
 
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.ports.system import Clock
@@ -35,8 +36,6 @@ class ActionsToken:
         return self._token
 
     def _request(self) -> str:
-        from urllib.request import Request, urlopen
-
         request = Request(self._url)  # noqa: S310  the scheme was checked
         request.add_unredirected_header("Authorization", f"Bearer {self._secret}")
         try:

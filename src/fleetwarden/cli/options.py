@@ -2,16 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise, takewhile
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 from typer.core import TyperGroup
+lazy from typer._click import Command, Context
 
 from fleetwarden.cli.durations import span_s
-
-if TYPE_CHECKING:
-    from typer._click import Command, Context
-
 
 SinceOption = Annotated[
     str | None, typer.Option("--since", metavar="TIME", help="Start time: 2h (ago) or 2027-01-31T12:00:00Z.")

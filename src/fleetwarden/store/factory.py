@@ -5,7 +5,6 @@ required driver is imported.
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.ports.stores import Page, Tx
@@ -13,11 +12,9 @@ from fleetwarden.ports.system import Clock
 from fleetwarden.store.capabilities import require_capabilities
 from fleetwarden.store.sqlite.lock import refuse_network_file_system
 from fleetwarden.store.urls import sqlite_path
-
-if TYPE_CHECKING:
-    from fleetwarden.store.postgresql.engine import PostgresqlStore
-    from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
-    from fleetwarden.store.sqlite.engine import SqliteStore
+lazy from fleetwarden.store.postgresql.engine import PostgresqlStore
+lazy from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
+lazy from fleetwarden.store.sqlite.engine import SqliteStore
 
 
 def open_store(
@@ -39,8 +36,6 @@ def open_store(
         if not path.parent.is_dir():
             raise Misconfigured(f"the folder {path.parent} of the database does not exist", hint="create it first")
         refuse_network_file_system(path)
-        from fleetwarden.store.sqlite.engine import SqliteStore
-
         store = SqliteStore(path, clock, synchronous_off=synchronous_off)
     try:
         _refuse_if_elsewhere(store)
@@ -83,18 +78,16 @@ def _take_from_the_dead(store: SqliteStore | PostgresqlStore) -> None:
 
 def _open_postgresql(url: str | Callable[[], str], clock: Clock) -> PostgresqlStore:
     try:
-        from fleetwarden.store.postgresql.engine import PostgresqlStore
+        opener = PostgresqlStore  # its first use imports the driver
     except ImportError as error:
         raise Misconfigured(
             f"the PostgreSQL driver is not installed ({error})", hint="pip install 'fleetwarden[postgres]'"
         ) from error
-    return PostgresqlStore(url, clock)
+    return opener(url, clock)
 
 
 def limit_stalls(store: object, limit_s: float) -> None:
     """Bound the time for which a stalled plane holds locks in a PostgreSQL store; see `PostgresqlStore`."""
-    from fleetwarden.store.postgresql.engine import PostgresqlStore
-
     if isinstance(store, PostgresqlStore):
         store.limit_stalls(limit_s)
 
@@ -103,6 +96,4 @@ def open_wakeup_channel(url: str | Callable[[], str], clock: Clock, *, plane: st
     """Open this plane's wake-up channel, or return None for SQLite, which has only one plane."""
     if isinstance(url, str) and sqlite_path(url) is not None:
         return None
-    from fleetwarden.store.postgresql.wakeups import PostgresqlWakeupChannel
-
     return PostgresqlWakeupChannel(url, clock, plane=plane)

@@ -5,21 +5,18 @@ unchanged. Opening an up-to-date database takes one query and does not import Al
 """
 
 import sqlite3
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy.schema import CreateIndex, CreateTable
+lazy import psycopg
+lazy from alembic import command
+lazy from alembic.config import Config
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.store.schema import METADATA, REVISIONS, VERSION_TABLE, version_table
 from fleetwarden.store.sql.statements import POSTGRESQL, SQLITE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    import psycopg
-
 
 HEAD = REVISIONS[-1]
 _READ_REVISION = f"SELECT version_num FROM {VERSION_TABLE}"  # noqa: S608 -- a constant of ours
@@ -117,9 +114,6 @@ def refuse_if_unknown(revision: str, where: str) -> None:
 
 def migrate(dialect: str, connect: Callable[[], Any], *, to: str = "head") -> None:
     """Run Alembic's migrations up to a revision, all in one transaction, on a connection of the driver."""
-    from alembic import command
-    from alembic.config import Config
-
     engine = sa.create_engine(f"{dialect}://", creator=connect, poolclass=sa.StaticPool)
     if engine.dialect.name == "sqlite":  # the driver is in autocommit mode, so begin explicitly
         sa.event.listen(engine, "begin", lambda connection: connection.exec_driver_sql("BEGIN IMMEDIATE"))

@@ -27,6 +27,7 @@ from fleetwarden.web.transport.on_demand import OnDemand
 from fleetwarden.web.transport.protocol import Wire, reserve_descriptors
 from fleetwarden.web.transport.proxy import BehindProxy
 from fleetwarden.web.transport.wrong_tokens import WrongTokens
+lazy from fleetwarden.web.application import create_app
 
 BACKLOG = 256
 KEEP_ALIVE_S = 5
@@ -129,8 +130,6 @@ def serve(
 
 def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond, *, on_demand: bool) -> ASGIApp:
     def load() -> ASGIApp:
-        from fleetwarden.web.application import create_app
-
         return create_app(plane, on_shutdown=ends.set)
 
     app: ASGIApp = TakesTheRest(Bulkheads(OnDemand(plane, load) if on_demand else load(), PREFIX, root_of(plane)))

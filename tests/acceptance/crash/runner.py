@@ -114,7 +114,7 @@ class Driver(People):
         self._begin(plan["from"])
         settings = load_settings(Path(plan["config"]), {**os.environ, **plan["environment"]})
         store = ObservedStore(open_store(settings.store_url, self.clock), self.steps)
-        composed = patch("fleetwarden.adapters.substrates.process.substrate.ProcessSubstrate", self._substrate)
+        composed = patch("fleetwarden.adapters.substrates.process.provider.ProcessSubstrate", self._substrate)
         timed = patch.object(bootstrap, "SystemClock", lambda: self.clock)
         with composed, timed:
             self.plane = Plane(settings, store=store, notifier=NotedNotifier(self.folder / "told"))

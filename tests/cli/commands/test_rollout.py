@@ -59,7 +59,7 @@ def test_watch_exits_1_if_the_release_fails_and_still_does_after_its_rollback(si
 
 
 def test_watch_exits_1_at_its_timeout(site, shell, monkeypatch):
-    monkeypatch.setattr("fleetwarden.app.storage.data_dir.system_clock", lambda: site.clock)
+    monkeypatch.setattr("fleetwarden.cli.commands.changes.rollout.system_clock", lambda: site.clock)
     ran = shell("rollout", "status", "web", "--watch", "--timeout", "20s")
     assert ran.code == 1
     assert "has not ended after 20 s" in ran.out + ran.err

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import httpx2
 import msgspec
+lazy from prometheus_client.parser import text_string_to_metric_families
 
 from fleetwarden._secret_files import read_secret, read_token
 from fleetwarden.adapters.ingress import alertmanager, uptime_kuma
@@ -137,8 +138,6 @@ def _alerts(body: bytes, receiver: str) -> Standing:
 
 def _monitors(body: bytes) -> Standing:
     """Parse Uptime Kuma metrics. Changing a monitor's tags leaves stale series, so one that reports up wins."""
-    from prometheus_client.parser import text_string_to_metric_families
-
     _require_at_most(ALERTS_MAX, body.count(b"\nmonitor_status{"), "monitors")
     _require_at_most(ALERTS_MAX * LINES_PER_MONITOR, body.count(b"\n"), "lines")
     events: dict[str, FleetEvent] = {}

@@ -11,6 +11,9 @@ import hmac
 from collections.abc import Callable
 from pathlib import Path
 
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
 from fleetwarden._secret_files import read_key
 from fleetwarden.domain.signals.attestation import SentSample, signed_bytes
 from fleetwarden.domain.signals.parser import AttestationKey, SignalsDocument
@@ -55,9 +58,6 @@ class KeyedAuthenticator:
         if key.hmac_file:
             wanted = hmac.new(read_key(self._folder / key.hmac_file), message, hashlib.sha256).hexdigest()
             return hmac.compare_digest(wanted.encode(), signature.lower().encode())
-        from cryptography.exceptions import InvalidSignature  # 7 MB, so imported only for an Ed25519 key
-        from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
         public = Ed25519PublicKey.from_public_bytes(base64.b64decode(key.ed25519, validate=True))
         try:
             public.verify(base64.b64decode(signature, validate=True), message)

@@ -13,6 +13,10 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.signals.model import Definition, Lookup, NoSample, Pair, Reading, Sample, SampleFault
 from fleetwarden.domain.signals.sources import SourceSpec, SourceType
 from fleetwarden.ports.signal_pages import ResponseValidator
+lazy from fleetwarden.adapters.signal_sources.amqp_queues import AmqpQueues
+lazy from fleetwarden.adapters.signal_sources.json_documents import JsonDocuments, RabbitMqManagement
+lazy from fleetwarden.adapters.signal_sources.redis_queues import RedisQueues
+lazy from fleetwarden.adapters.signal_sources.sql_queries import SqlQueries
 
 _LIBRARIES: Final = {  # by the start of the URL: the module and its extra
     "redis": ("redis", "redis"),
@@ -103,17 +107,9 @@ class DirectSource(BatchedSource[tuple[Micros, float | NotFound]]):
 def _client(spec: SourceSpec, folder: Path) -> Client:
     """Libraries are imported on first use."""
     if spec.type is SourceType.REDIS:
-        from fleetwarden.adapters.signal_sources.redis_queues import RedisQueues
-
         return RedisQueues(spec, folder)
     if spec.url.startswith("amqp"):
-        from fleetwarden.adapters.signal_sources.amqp_queues import AmqpQueues
-
         return AmqpQueues(spec, folder)
     if spec.type is SourceType.SQL:
-        from fleetwarden.adapters.signal_sources.sql_queries import SqlQueries
-
         return SqlQueries(spec, folder)
-    from fleetwarden.adapters.signal_sources.json_documents import JsonDocuments, RabbitMqManagement
-
     return (JsonDocuments if spec.type is SourceType.JSON else RabbitMqManagement)(spec, folder)

@@ -8,6 +8,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
+lazy import psycopg
+
 from fleetwarden.adapters.signal_sources.batches import QUERY_S
 from fleetwarden.adapters.signal_sources.credentials import Credentials, failure
 from fleetwarden.domain.errors import NotFound
@@ -52,8 +54,6 @@ class SqlQueries:
 
     def _postgresql(self, query: str) -> Rows:
         """A cursor's declaration takes a single SELECT, and sends no more rows than are fetched."""
-        import psycopg
-
         spec, files = self._spec, Credentials(self._spec, self._folder)
         try:
             connection = psycopg.connect(

@@ -3,7 +3,6 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from threading import Lock
-from typing import TYPE_CHECKING
 
 from fleetwarden.adapters.signal_sources.rq_workers import RqWorker
 from fleetwarden.app.autoscaling.signal_sources import DefinedSignals, SignalSources
@@ -12,9 +11,7 @@ from fleetwarden.domain.busy.sources import source_of
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.ports.substrates import EndpointSource, ReplicaUsageSource, UsageSource
-
-if TYPE_CHECKING:
-    from fleetwarden.adapters.signal_sources.busy import BusyReplicas
+lazy from fleetwarden.adapters.signal_sources.busy import BusyReplicas
 
 CPU_WINDOW_S = 1.0
 _UNSUPPORTED = Readings(source="busy", problem="its substrate cannot read its work: remove busy")
@@ -47,8 +44,6 @@ class BusyReadings:
         wanted = [(each, source) for each in services if (source := source_of(each, self._signals().declared))]
         if not wanted:
             return {}
-        from fleetwarden.adapters.signal_sources.busy import BusyReplicas
-
         with self._lock:
             replicas = self._replicas = self._replicas or BusyReplicas(self._substrates, self._rq_workers)
         return replicas.read(wanted, fresh=fresh)

@@ -5,7 +5,6 @@ An injected provider takes precedence over `signals.yml` and the settings. There
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from fleetwarden.adapters.signal_sources.usage import UsageSignals
 from fleetwarden.app.autoscaling import signal_sources
@@ -33,10 +32,8 @@ from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.signals import SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.substrates import EndpointSource, UsageSource
-
-if TYPE_CHECKING:  # these import numpy, which takes 11 MB
-    from fleetwarden.controllers.autoscaler.controller import Autoscaler
-    from fleetwarden.controllers.autoscaler.proposals import Refusal
+lazy from fleetwarden.controllers.autoscaler.controller import Autoscaler
+lazy from fleetwarden.controllers.autoscaler.proposals import Refusal
 
 
 def intent_limits(settings: Settings) -> IntentLimits:
@@ -89,8 +86,6 @@ class Autoscaling:
         )
 
         def build() -> Autoscaler:
-            from fleetwarden.controllers.autoscaler.controller import Autoscaler
-
             return Autoscaler(
                 store,
                 configuration,

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import structlog
@@ -40,9 +40,7 @@ from fleetwarden.domain.signals.query import SignalCaps, SignalFault
 from fleetwarden.ports.signals import ScalingSignalProvider, SignalProvider
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.substrates import EndpointSource
-
-if TYPE_CHECKING:
-    from fleetwarden.adapters.signal_sources.replicas import ReplicaSignals
+lazy from fleetwarden.adapters.signal_sources.replicas import ReplicaSignals
 
 log = structlog.get_logger(__name__)
 POLL_S_MAX = 1.0
@@ -141,8 +139,6 @@ class DefinedSignals:
         """A plane without such a signal does not even import the source."""
         if not pairs:
             return {}
-        from fleetwarden.adapters.signal_sources.replicas import ReplicaSignals
-
         with self._lock:
             replicas = self._replicas = self._replicas or ReplicaSignals(self._fleet, self._endpoints, self._now)
         return replicas.read(pairs, within_s=within_s)

@@ -20,6 +20,8 @@ from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.policy import lint, parser
 from fleetwarden.domain.policy.overlaps import overlap_warnings
 from fleetwarden.domain.records import Record
+lazy from fleetwarden.adapters.notifications.apprise_channel import AppriseService, library_problem
+lazy from fleetwarden.adapters.notifications.channel import destination, needs_apprise
 
 UNREAD_MAX = 20  # registry findings reported alongside a policy's
 
@@ -110,10 +112,6 @@ def check_notify(folder: Path) -> dict[str, Any]:
 
 def notify_warnings(document: NotifyDocument, folder: Path, fleet: Fleet) -> list[str]:
     """Warn about valid configuration that cannot deliver or is unused."""
-    # Imported on use: they load the HTTP client, which the other checks do without.
-    from fleetwarden.adapters.notifications.apprise_channel import library_problem
-    from fleetwarden.adapters.notifications.channel import needs_apprise
-
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
@@ -141,9 +139,6 @@ def _check_addresses(document: NotifyDocument, folder: Path) -> tuple[list[str],
 
     A missing file or library is only a warning, because the plane's host may have it.
     """
-    from fleetwarden.adapters.notifications.apprise_channel import AppriseService, library_problem
-    from fleetwarden.adapters.notifications.channel import destination, needs_apprise
-
     problems, warnings = [], []
     for name, target in document.targets.items():
         if target.plugin or _absent(target, folder) or (needs_apprise(folder, target) and library_problem()):

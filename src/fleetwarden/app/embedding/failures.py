@@ -3,7 +3,7 @@
 The plane does this automatically for events. An escalation is only a proposal.
 """
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from fleetwarden.controllers.admission.context import Lock, PolicyInputs
 from fleetwarden.controllers.admission.escalation import escalate_for_approval
@@ -11,12 +11,10 @@ from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.playbooks.model import FAILURES_MAX
 from fleetwarden.ports.stores import Tx
-
-if TYPE_CHECKING:
-    from fleetwarden.controllers.admission.gate import Gate
-    from fleetwarden.ports.configuration import ConfigurationSource
-    from fleetwarden.ports.stores import Store
-    from fleetwarden.ports.system import IdSource
+lazy from fleetwarden.controllers.admission.gate import Gate
+lazy from fleetwarden.ports.configuration import ConfigurationSource
+lazy from fleetwarden.ports.stores import Store
+lazy from fleetwarden.ports.system import IdSource
 
 
 class Parts(Protocol):

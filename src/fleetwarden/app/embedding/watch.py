@@ -3,8 +3,6 @@
 This module only creates the watch. The plane runs it like any other, and its failure goes through the same gate.
 """
 
-from typing import TYPE_CHECKING
-
 from fleetwarden.controllers.state.watch_start import GRACE_S, open_watch
 from fleetwarden.controllers.watches.watcher import CADENCE
 from fleetwarden.domain.errors import Misconfigured, NotFound
@@ -14,10 +12,7 @@ from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.domain.watches.watch import DeployWatch, OnFail
 from fleetwarden.ports.stores import Tx
 from fleetwarden.ports.watches import WatchDraft
-
-if TYPE_CHECKING:
-    from fleetwarden.app.bootstrap import Plane
-
+lazy from fleetwarden.app.bootstrap import Plane
 
 WINDOW_MAX_S = 86_400.0
 POLL_MAX_S = 3_600.0

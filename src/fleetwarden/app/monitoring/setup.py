@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from fleetwarden.app.context import Component, ComponentContext
 from fleetwarden.app.monitoring.alert_rules import DiskRule, PassRule, StoreRule
@@ -14,10 +13,7 @@ from fleetwarden.app.notifications.reach import why_nobody_is_paged
 from fleetwarden.app.notifications.setup import Notifications
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.store.timekeeper import timekeeper_of
-
-if TYPE_CHECKING:
-    from fleetwarden.app.monitoring.traces import ActionTraces
-
+lazy from fleetwarden.app.monitoring.traces import ActionTraces  # needs the otel extra
 
 CHECK_INTERVAL_S = 5.0
 
@@ -42,9 +38,7 @@ class SelfMonitoring(Component):
         self._unpaged = ""  # why the last heartbeat was withheld, if nobody could be paged
         self._traces: ActionTraces | None = None
         if endpoint := parts.settings.fleet_otel_endpoint:
-            from fleetwarden.app.monitoring import traces  # needs the otel extra
-
-            self._traces = traces.ActionTraces(parts.store, endpoint)
+            self._traces = ActionTraces(parts.store, endpoint)
 
     def store_failure(self) -> str:
         """Why the store is not writable, or ""."""

@@ -10,6 +10,7 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.registry.service import DECLARED
 from fleetwarden.ports.substrates import SubstrateProvider
+lazy from fleetwarden.adapters.substrates.kubernetes import discovery as cluster
 
 BUILT_IN: Mapping[str, SubstrateProvider] = {
     ProcessProvider.name: ProcessProvider(),
@@ -47,6 +48,4 @@ def check_count(service: Service, count: object, fleet: Fleet) -> None:
 
 def autoscaler_manifest(environment: Mapping[str, str], context: str, namespace: str, name: str) -> bytes:
     """Fetch an object for `import hpa`."""
-    from fleetwarden.adapters.substrates.kubernetes import discovery as cluster
-
     return cluster.autoscaler_manifest(environment, context, namespace, name)

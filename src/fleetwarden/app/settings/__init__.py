@@ -42,6 +42,8 @@ from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.parsing.env_file import parse_env
 from fleetwarden.domain.parsing.spellings import as_boolean, as_seconds, unquoted
 from fleetwarden.domain.sharding import SHARDS_MAX
+lazy from fleetwarden.app.settings.rotating_secrets import StoreAddress
+lazy from fleetwarden.store.postgresql.session import place
 
 __all__ = [
     "ACTUATORS",
@@ -380,11 +382,7 @@ class Settings(
         """The store URL, or a function that re-reads its file for each connection."""
         if self.fleet_store_url_file is None or not self.store_url.startswith(SERVERS):
             return self.store_url
-        from fleetwarden.store.postgresql.session import place
-
         start = self.fleet_store_url_file.parent
-        from fleetwarden.app.settings.rotating_secrets import StoreAddress  # its logger would slow every command
-
         return StoreAddress(
             self.fleet_store_url_file, self.store_url, normal=lambda address: _address(address, start), place=place
         )

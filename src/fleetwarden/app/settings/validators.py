@@ -2,10 +2,12 @@
 
 import ipaddress
 from typing import Protocol
+lazy from importlib.metadata import PackageNotFoundError, version
 
 from fleetwarden.domain.identifiers import host_problem, name_problem
 from fleetwarden.domain.parsing.spellings import as_hours, as_list, as_time_of_day
 from fleetwarden.domain.registry.labels import HEAL, SCALE, UPDATE
+lazy from fleetwarden.app.plugins import discovery
 
 ACTUATORS = ("dryrun", "process", "docker", "kubernetes")  # listed here so that settings import no provider
 SPELLINGS = {"k8s": "kubernetes", "dry_run": "dryrun", "dry-run": "dryrun"}
@@ -34,8 +36,6 @@ def actuators(value: object) -> object:
 
 def _plugged() -> tuple[str, ...]:
     """Return the names of installed actuator and substrate plugins."""
-    from fleetwarden.app.plugins import discovery  # only needed for names that are not built in
-
     return (*discovery.installed(discovery.ACTUATORS), *discovery.installed(discovery.SUBSTRATES))
 
 
@@ -98,8 +98,6 @@ def web_url(value: str) -> str:
 
 
 def otel_installed(value: str) -> str:
-    from importlib.metadata import PackageNotFoundError, version
-
     try:
         version("opentelemetry-exporter-otlp-proto-http")
     except PackageNotFoundError:

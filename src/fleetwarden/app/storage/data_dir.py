@@ -22,6 +22,7 @@ from fleetwarden.domain.records import Record
 from fleetwarden.ports.system import Clock
 from fleetwarden.store.sqlite.lock import Ownership, lock_holder
 from fleetwarden.store.urls import sqlite_path
+lazy from fleetwarden.adapters.files.checkpoints import KEY_FILE
 
 TOKEN_FILE = "admin.token"  # noqa: S105  a file's name
 TOKEN_BYTES_MAX = 4096
@@ -152,8 +153,6 @@ def keep_self_signed(settings: Settings, clock: Clock) -> str:
 
 def ledger_key_file(settings: Settings) -> Path:
     """Return the path of the ledger's checkpoint signing key."""
-    from fleetwarden.adapters.files.checkpoints import KEY_FILE  # too slow to import for every command
-
     return settings.fleet_data_dir / KEY_FILE
 
 

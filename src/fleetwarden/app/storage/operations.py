@@ -7,7 +7,6 @@ starts frozen in a new epoch until an admin releases it. Every migration takes a
 import contextlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import fleetwarden
 from fleetwarden.adapters.files.checkpoints import CheckpointFile
@@ -32,11 +31,11 @@ from fleetwarden.store.factory import open_store
 from fleetwarden.store.schema import REVISIONS
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
 from fleetwarden.store.urls import sqlite_path
-
-if TYPE_CHECKING:
-    from fleetwarden.store.postgresql.engine import PostgresqlStore
-    from fleetwarden.store.sqlite.engine import SqliteStore
-
+lazy from fleetwarden.app.storage.data_dir import prepare_data_folder
+lazy from fleetwarden.store.backup import postgresql
+lazy from fleetwarden.store.postgresql.engine import PostgresqlStore
+lazy from fleetwarden.store.postgresql.session import place
+lazy from fleetwarden.store.sqlite.engine import SqliteStore
 
 FOLDER = "backups"
 Item = dict[str, JsonValue]
@@ -97,8 +96,6 @@ class Storage:
     def _schema(self) -> str | None:
         if self._database is not None:
             return backup_restore.schema_of(self._database)
-        from fleetwarden.store.backup import postgresql
-
         return postgresql.revision_of(self._url)
 
     def back_up(self, file: Path) -> Item:
@@ -154,8 +151,6 @@ class Storage:
 
         Raises Conflict (not empty without `replace`, or a plane is active), Misconfigured or StoreUnavailable.
         """
-        from fleetwarden.app.storage.data_dir import prepare_data_folder
-
         prepare_data_folder(self._settings)
         manifest = archive.read_manifest(file)
         kept: Path | None = None
@@ -197,8 +192,6 @@ class Storage:
         return ()
 
     def _restore_postgresql(self, file: Path, manifest: Manifest, *, replace: bool) -> tuple[Path | None, _Restored]:
-        from fleetwarden.store.backup import postgresql
-
         highest = postgresql.highest_numbers(self._url)
         kept = self._beside("replaced") if replace and any(highest.values()) else None
         if kept is not None:
@@ -319,6 +312,4 @@ def _stamp(at: Micros) -> str:
 
 
 def _place(url: str) -> str:
-    from fleetwarden.store.postgresql.session import place
-
     return place(url)

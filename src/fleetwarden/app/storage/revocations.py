@@ -20,6 +20,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Store, Tx
+lazy from fleetwarden.app.storage.data_dir import forget_token, kept_token
 
 log = structlog.get_logger(__name__)
 FILE = "tokens.json"
@@ -108,7 +109,5 @@ class TokenRecord:
 
     def forget_unusable_secret(self, fates: Mapping[str, Fate]) -> None:
         """Delete `admin.token` after a restore unless its secret is known to be valid. The next start makes another."""
-        from fleetwarden.app.storage.data_dir import forget_token, kept_token
-
         if (kept := kept_token(self._settings)) is not None and fates.get(secret_digest(kept)) != Fate():
             forget_token(self._settings)

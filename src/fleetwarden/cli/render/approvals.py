@@ -1,7 +1,7 @@
 """Render approvals from API responses: the request, requester, expiry, reason and effect."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.releases.names import Names, named
@@ -9,10 +9,7 @@ from fleetwarden.presentation import labels
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import counted, impact_in, status_word
 from fleetwarden.presentation.times import ago, localised, shown
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import core
-
+lazy from fleetwarden.app.responses import core
 
 Item = Mapping[str, Any]
 

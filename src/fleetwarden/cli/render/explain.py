@@ -5,7 +5,7 @@ Every id shown is accepted by a command.  A signal without a value shows the rea
 
 import json
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.identifiers import show_replica
@@ -14,11 +14,8 @@ from fleetwarden.presentation.busy import work_of
 from fleetwarden.presentation.help_entries import help_commands
 from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
 from fleetwarden.presentation.times import ago, localised, parsed, shown
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import core
-    from fleetwarden.app.responses.autoscaling import Evaluation
-
+lazy from fleetwarden.app.responses import core
+lazy from fleetwarden.app.responses.autoscaling import Evaluation
 
 Item = Mapping[str, Any]
 _WITHOUT_A_COUNT = frozenset({"skip_metrics", "skip_unobserved", "skip_unknown", "skip_down", "not_asked"})

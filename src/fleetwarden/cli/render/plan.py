@@ -1,16 +1,13 @@
 """Render overrides, the plan and service history. Steps that would not execute are never shown as done."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.labels import TONES, asked_for, counted
 from fleetwarden.presentation.times import localised, parsed, shown
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import overrides
-
+lazy from fleetwarden.app.responses import overrides
 
 _WOULD = {
     "act": "would be done",

@@ -2,14 +2,11 @@
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fleetwarden.cli.context import Call
 from fleetwarden.presentation.labels import counted, verdict_word
-
-if TYPE_CHECKING:
-    from fleetwarden.app.config.policy_test import Tried
-
+lazy from fleetwarden.app.config.policy_test import Tried
 
 _LEFT_OUT = "implied kinds, freezes, used budgets and backoff are not considered."
 

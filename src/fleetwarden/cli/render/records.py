@@ -1,7 +1,7 @@
 """Render lists as tables, and single records in full, from API responses."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from fleetwarden.cli.render.captures import show_captured
 from fleetwarden.cli.render.events import show_log
@@ -9,10 +9,7 @@ from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.presentation.labels import TONES, asked_for, done_words, requester, status_word, work_kind
 from fleetwarden.presentation.times import ago, localised, parsed, shown
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import autoscaling, core, events, notifications, overrides, rollouts
-
+lazy from fleetwarden.app.responses import autoscaling, core, events, notifications, overrides, rollouts
 
 Item = Mapping[str, Any]
 Row = Callable[[Any, Any], Sequence[object]]

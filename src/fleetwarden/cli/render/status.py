@@ -3,7 +3,7 @@
 Everything actionable is shown. A dry run or unknown outcome is never presented as done.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
@@ -22,10 +22,7 @@ from fleetwarden.presentation.labels import (
     state_of,
 )
 from fleetwarden.presentation.times import ago, localised, parsed, shown, spelled
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import core
-
+lazy from fleetwarden.app.responses import core
 
 HEAD: tuple[str, ...] = ("SERVICE", "STATE", "READY", "VERSION", "SCALING", "LAST ACTION", "REASON")
 _STATES = ("up", "degraded", "down", "unknown", "stopped")

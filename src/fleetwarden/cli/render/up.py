@@ -7,17 +7,14 @@ command works as printed.
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.releases.names import short
 from fleetwarden.presentation.labels import act, acting_on, counted, running_versions, status_word
 from fleetwarden.presentation.times import localised, parsed
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import core
-
+lazy from fleetwarden.app.responses import core
 
 Item = Mapping[str, Any]
 Command = Callable[[str], str]

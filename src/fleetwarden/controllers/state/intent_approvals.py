@@ -4,7 +4,7 @@ The result is stored with the intent, so a grant on any plane and the preflight 
 side effect may have started are left alone.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from fleetwarden.controllers.state.intents import supersede, under_way
 from fleetwarden.domain.actions import LeaseFence
@@ -17,10 +17,7 @@ from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.pages import Page
 from fleetwarden.ports.stores import Store, Tx
-
-if TYPE_CHECKING:  # imports numpy
-    from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Verdicts
-
+lazy from fleetwarden.domain.autoscaling.tracking.columns import BlockTable, Seen, Verdicts
 
 _OPEN = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 _RECENT: Final = 20  # revisions searched for earlier approval requests

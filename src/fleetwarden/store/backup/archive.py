@@ -21,6 +21,7 @@ from fleetwarden.store import migrate
 from fleetwarden.store.backup import rows as backup_rows
 from fleetwarden.store.backup.rows import BACKUP_TABLE, TableSum
 from fleetwarden.store.sqlite.session import connect_reader, translated
+lazy from fleetwarden.store.backup import postgresql
 
 _RESTORABLE = "only what 'fleetwarden db backup' wrote can be restored"
 
@@ -54,8 +55,6 @@ def back_up_sqlite(database: Path, file: Path, *, version: str, at: Micros) -> M
 
 def back_up_postgresql(url: str, file: Path, *, version: str, at: Micros) -> Manifest:
     """Back the database up in one snapshot.  Raises as `back_up_sqlite` does."""
-    from fleetwarden.store.backup import postgresql
-
     return _written(file, postgresql.exporter(url), version=version, source="PostgreSQL", at=at)
 
 

@@ -24,6 +24,7 @@ from fleetwarden.store.repositories.runtime.epochs import MOVED
 from fleetwarden.store.sqlite.engine import SqliteStore
 from fleetwarden.store.sqlite.lock import Ownership, lock_path
 from fleetwarden.store.sqlite.session import translated
+lazy from fleetwarden.store.backup import postgresql
 
 _COMPANIONS = ("-wal", "-shm", "-journal")
 
@@ -112,8 +113,6 @@ def restore_postgresql(
     file: Path, url: str, folder: Path, clock: Clock, begin: Callable[[Tx], None], *, replace: bool
 ) -> Manifest:
     """Restore a backup into PostgreSQL through a temporary file in `folder`. Raises like `restore_sqlite`."""
-    from fleetwarden.store.backup import postgresql
-
     scratch = folder / f".restoring.{os.getpid()}"
     try:
         manifest = _made_ready(file, scratch, clock, begin)
@@ -178,8 +177,6 @@ def move_to_postgresql(
     `there` is the target's name without its password. Raises Misconfigured (file in use or already moved), Conflict
     (target not empty or in use) or StoreUnavailable.
     """
-    from fleetwarden.store.backup import postgresql
-
     if not database.is_file():
         raise Misconfigured(f"there is no store {database} to copy")
     store = SqliteStore(database, clock)

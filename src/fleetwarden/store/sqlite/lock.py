@@ -12,6 +12,7 @@ import struct
 from pathlib import Path
 
 import msgspec
+lazy import psutil
 
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import Micros, rfc3339
@@ -25,8 +26,6 @@ _OVER_A_NETWORK = frozenset(
 
 def network_file_system(path: Path) -> str:
     """Return the type of network file system that contains `path`, or "". The path need not exist."""
-    import psutil  # most commands that read the lock never need it
-
     try:
         mounts = psutil.disk_partitions(all=True)
     except OSError:

@@ -6,7 +6,7 @@ routes read only through operations that check roles.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 from urllib.parse import urlsplit
 
 from starlette.requests import Request
@@ -45,10 +45,7 @@ from fleetwarden.app.listing import Lists
 from fleetwarden.app.notifications.operations import NotificationOperations
 from fleetwarden.app.storage.operations import EpochOperations
 from fleetwarden.ports.system import Clock
-
-if TYPE_CHECKING:
-    from fleetwarden.app.diagnostics.metrics import Metrics
-
+lazy from fleetwarden.app.diagnostics.metrics import Metrics
 
 PREFIX = "/api/fleet"
 BODY_LIMIT_BYTES = 256 * 1024

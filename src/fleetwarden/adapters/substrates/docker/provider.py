@@ -9,6 +9,9 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.registry.substrates import InvalidService, ParseContext
 from fleetwarden.ports.substrates import Discovery, Substrate, SubstrateContext
+lazy from fleetwarden.adapters.substrates.docker.diagnosis import diagnose
+lazy from fleetwarden.adapters.substrates.docker.discovery import discover
+lazy from fleetwarden.adapters.substrates.docker.substrate import DockerSubstrate
 
 
 class DockerProvider:
@@ -53,16 +56,10 @@ class DockerProvider:
             )
 
     def diagnose(self, services: Sequence[Service], environment: Mapping[str, str]) -> Sequence[str]:
-        from fleetwarden.adapters.substrates.docker.diagnosis import diagnose
-
         return diagnose(services, environment)
 
     def discover(self, name: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
-        from fleetwarden.adapters.substrates.docker.discovery import discover
-
         return discover(name, environment, options)
 
     def open(self, context: SubstrateContext) -> Substrate:
-        from fleetwarden.adapters.substrates.docker.substrate import DockerSubstrate
-
         return DockerSubstrate(context)

@@ -20,6 +20,9 @@ from typing import Any
 import httpx2
 import msgspec
 import yaml
+lazy from lightkube import ConfigError
+lazy from lightkube.config.client_adapter import user_auth, verify_cluster
+lazy from lightkube.config.models import Cluster, User
 
 from fleetwarden._secret_files import read_token
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
@@ -50,10 +53,6 @@ class Context:
     def connect(self, environment: Mapping[str, str]) -> httpx2.Client:
         """Build a client, running the exec plugin if there is one."""
         require_client()
-        from lightkube import ConfigError
-        from lightkube.config.client_adapter import user_auth, verify_cluster
-        from lightkube.config.models import Cluster, User
-
         try:
             if "as" in self.user:
                 raise ValueError("impersonation is not supported")

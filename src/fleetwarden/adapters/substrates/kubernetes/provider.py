@@ -8,6 +8,9 @@ from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.registry.substrates import InvalidService, ParseContext
 from fleetwarden.ports.substrates import Discovery, Substrate, SubstrateContext
+lazy from fleetwarden.adapters.substrates.kubernetes.diagnosis import diagnose
+lazy from fleetwarden.adapters.substrates.kubernetes.discovery import discover
+lazy from fleetwarden.adapters.substrates.kubernetes.substrate import KubernetesSubstrate
 
 
 class KubernetesProvider:
@@ -46,16 +49,10 @@ class KubernetesProvider:
             )
 
     def diagnose(self, services: Sequence[Service], environment: Mapping[str, str]) -> Sequence[str]:
-        from fleetwarden.adapters.substrates.kubernetes.diagnosis import diagnose
-
         return diagnose(services, environment)
 
     def discover(self, _name: str, environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
-        from fleetwarden.adapters.substrates.kubernetes.discovery import discover
-
         return discover(environment, options)
 
     def open(self, context: SubstrateContext) -> Substrate:
-        from fleetwarden.adapters.substrates.kubernetes.substrate import KubernetesSubstrate
-
         return KubernetesSubstrate(context)

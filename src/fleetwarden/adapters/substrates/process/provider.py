@@ -13,6 +13,8 @@ from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.registry.substrates import InvalidService, ParseContext
 from fleetwarden.domain.specs.rollout import START_FIRST
 from fleetwarden.ports.substrates import Substrate, SubstrateContext
+lazy from fleetwarden.adapters.substrates.process.proc import require_linux
+lazy from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
 
 
 class ProcessProvider:
@@ -78,8 +80,6 @@ class ProcessProvider:
             )
 
     def diagnose(self, _services: Sequence[Service], _environment: Mapping[str, str]) -> Sequence[str]:
-        from fleetwarden.adapters.substrates.process.proc import require_linux
-
         try:
             require_linux()
         except Misconfigured as error:
@@ -87,8 +87,6 @@ class ProcessProvider:
         return []
 
     def open(self, context: SubstrateContext) -> Substrate:
-        from fleetwarden.adapters.substrates.process.substrate import ProcessSubstrate
-
         if context.acting:  # each watched process takes a descriptor
             soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
             resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 65_536)), hard))

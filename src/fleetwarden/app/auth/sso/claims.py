@@ -3,16 +3,12 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.oidc import JOB_PREFIX, Claims, ProviderSpec, SignInRefused, claim_at, claim_values, fold
-
-if TYPE_CHECKING:
-    from fleetwarden.adapters.oidc.client import Client, Grant
-
+lazy from fleetwarden.adapters.oidc.client import Client, Grant
 
 LOGIN_MAX = 254
 GROUPS_SHOWN = 10

@@ -5,6 +5,7 @@ import structlog
 from fleetwarden.app.auth.identity import Caller, Unauthenticated
 from fleetwarden.app.auth.sso.providers import Providers
 from fleetwarden.domain.oidc import JOB_PREFIX, InvalidToken, claim_values
+lazy from fleetwarden.adapters.oidc.issuer import claimed_issuer
 
 log = structlog.get_logger(__name__)
 CLAIM_MAX = 300
@@ -18,8 +19,6 @@ RUN_CLAIMS = {  # each with its names in the tokens of GitHub, GitLab and Kubern
 
 def authenticate_job(providers: Providers, token: str) -> Caller:
     """Return the first job that matches. Only configured issuers are contacted. Raises Unauthenticated or Retryable."""
-    from fleetwarden.adapters.oidc.issuer import claimed_issuer
-
     issuer = claimed_issuer(token)
     jobs = [job for job in providers.file.current().jobs if job.issuer == issuer]
     try:

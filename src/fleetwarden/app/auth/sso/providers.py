@@ -6,19 +6,16 @@ Encryption keys are derived from the client secret. Every plane therefore has th
 import hmac
 from base64 import urlsafe_b64encode
 from contextlib import suppress
-from typing import TYPE_CHECKING
+
+lazy from cryptography.fernet import Fernet, InvalidToken
 
 from fleetwarden._secret_files import read_secret
 from fleetwarden.app.auth.sso.config import SsoFile
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.oidc import JobSpec, ProviderSpec, SignInRefused
 from fleetwarden.ports.system import Clock
-
-if TYPE_CHECKING:
-    from cryptography.fernet import Fernet
-
-    from fleetwarden.adapters.oidc.client import Client
-    from fleetwarden.adapters.oidc.issuer import Issuer
+lazy from fleetwarden.adapters.oidc.client import Client
+lazy from fleetwarden.adapters.oidc.issuer import Issuer
 
 
 class Providers:
@@ -40,8 +37,6 @@ class Providers:
                 self._secret = read_secret(self._secret_file)
 
     def issuer_of(self, spec: ProviderSpec | JobSpec) -> Issuer:
-        from fleetwarden.adapters.oidc.issuer import Issuer
-
         key = (spec.issuer, spec.ca_file, spec.jwks_file if isinstance(spec, JobSpec) else "")
         return self._issuers.get(key) or self._issuers.setdefault(key, Issuer(self._clock, *key))
 
@@ -57,8 +52,6 @@ class Providers:
         return spec
 
     def client(self, spec: ProviderSpec) -> Client:
-        from fleetwarden.adapters.oidc.client import Client
-
         return Client(self.issuer_of(spec), spec, self._secret)
 
     def encrypt(self, spec: ProviderSpec, purpose: str, plain: bytes) -> str:
@@ -66,15 +59,11 @@ class Providers:
 
     def decrypt(self, spec: ProviderSpec, purpose: str, encrypted: str) -> bytes | None:
         """None unless it was encrypted for this purpose, issuer, client and secret."""
-        from cryptography.fernet import InvalidToken
-
         try:
             return self._cipher(spec, purpose).decrypt(encrypted + "=" * (-len(encrypted) % 4))
         except InvalidToken, ValueError:
             return None
 
     def _cipher(self, spec: ProviderSpec, purpose: str) -> Fernet:
-        from cryptography.fernet import Fernet
-
         context = f"fleetwarden\n{purpose}\n{spec.issuer}\n{spec.client_id}"
         return Fernet(urlsafe_b64encode(hmac.digest(self._secret.encode(), context.encode(), "sha256")))

@@ -4,7 +4,7 @@ Passwords in URLs are never printed, and `--to @FILE` keeps them off the command
 """
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -12,19 +12,17 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import counted
-
-if TYPE_CHECKING:
-    from fleetwarden.app.storage.operations import Storage
-
+lazy from fleetwarden._secret_files import read_secret
+lazy from fleetwarden.app.auth.identity import local_admin
+lazy from fleetwarden.app.offline import Offline
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.app.storage.operations import Storage
 
 db = typer.Typer(name="db", help="Back up, restore, migrate or move the store.", rich_markup_mode=None)
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="Backup file.")]
 
 
 def _storage(call: Call) -> Storage:
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.app.storage.operations import Storage
-
     if call.names_a_plane:
         raise Misconfigured(
             "db commands open the store directly and cannot use a plane's URL",
@@ -81,9 +79,6 @@ def _released(call: Call, reason: str) -> dict[str, Any]:
     client = call.remote()
     if client is not None:
         return dict(client.ask("POST", "/epochs/release", body={"reason": reason}).body)
-    from fleetwarden.app.auth.identity import local_admin
-    from fleetwarden.app.offline import Offline
-
     call.prepare_store(makes=False)
     offline = Offline(call.settings)
     try:
@@ -141,8 +136,6 @@ def copy(
 def _address(given: str) -> str:
     if not given.startswith("@"):
         return given
-    from fleetwarden._secret_files import read_secret
-
     try:
         return read_secret(Path(given[1:]))
     except ValueError as error:

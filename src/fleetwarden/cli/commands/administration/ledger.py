@@ -5,7 +5,7 @@ Both read in pages, without a snapshot. Verification uses the standalone `fleetw
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -13,10 +13,10 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.cli.terminal import clean
 from fleetwarden.domain.errors import Conflict, Misconfigured
-
-if TYPE_CHECKING:
-    from fleetwarden.cli.backend import Backend
-
+lazy from fleetwarden.app.storage.data_dir import ledger_key_file
+lazy from fleetwarden.cli.backend import Backend
+lazy from fleetwarden.domain.identifiers import canonical_json
+lazy from fleetwarden.ledger_verifier import Verifier
 
 ledger = group("ledger", "verify", "Verify and export the audit log.")
 
@@ -46,8 +46,6 @@ def _key(call: Call, given: Path | None) -> bytes | None:
     if given is None:
         if call.names_a_plane:
             return None
-        from fleetwarden.app.storage.data_dir import ledger_key_file
-
         given = ledger_key_file(call.settings)
         if not given.exists():
             return None
@@ -65,8 +63,6 @@ def verify(
     ] = None,
     without_archive: Annotated[bool, typer.Option("--without-archive", help="Skip archived ranges.")] = False,
 ) -> None:
-    from fleetwarden.ledger_verifier import Verifier
-
     verifier = Verifier(_key(call, key), archive=archive or call.settings.archive_dir, without_archive=without_archive)
     with call.authority() as authority:
         for item in _items(call, authority):
@@ -84,8 +80,6 @@ def verify(
 def export(
     call: Call, file: Annotated[Path, typer.Argument(metavar="FILE", help="Output file; must not exist.")]
 ) -> None:
-    from fleetwarden.domain.identifiers import canonical_json
-
     count, made = 0, False
     with call.authority() as authority:
         try:

@@ -4,6 +4,7 @@ from importlib.util import find_spec
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import Misconfigured
+lazy from fleetwarden.mcp_server import create_server
 
 
 @connected
@@ -17,6 +18,4 @@ def mcp(call: Call) -> None:
     if not call.has_token:
         create = call.command("token create assistant --role operator")
         raise Misconfigured("the MCP server needs its own token", hint=f"run {create}, and set FLEET_TOKEN")
-    from fleetwarden.mcp_server import create_server
-
     create_server(call.plane).run()

@@ -10,6 +10,8 @@ from fleetwarden.cli.commands.safety.quarantine import add_clear
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
 from fleetwarden.cli.options import CursorOption, LimitOption, SinceOption, group
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.cli.render.records import show_list, show_record
 
 _ABOUT = {
     "intents": "List scale intents, the history of autoscaling.",
@@ -85,9 +87,6 @@ def _topic(topic: str, about: str) -> typer.Typer:
 
 
 def _list(call: Call, topic: str, filters: Mapping[str, object]) -> None:
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.cli.render.records import show_list
-
     clock = system_clock()
     given = {**filters, "since": since_of(filters.get("since"), clock.now())}
     with call.authority() as authority:
@@ -107,8 +106,6 @@ def _list(call: Call, topic: str, filters: Mapping[str, object]) -> None:
 
 
 def _show(call: Call, topic: str, name: str) -> None:
-    from fleetwarden.cli.render.records import show_record
-
     with call.authority() as authority:
         item = authority.show(topic, name)
         now = authority.now()

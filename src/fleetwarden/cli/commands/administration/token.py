@@ -15,6 +15,8 @@ from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, Refused
 from fleetwarden.presentation.times import ago, parsed, shown
+lazy from fleetwarden.app.storage.data_dir import keep_token, kept_token, token_file, write_secret
+lazy from fleetwarden.cli.backend import opened
 
 tokens = group("token", "list", "Manage API tokens.")
 
@@ -85,8 +87,6 @@ def _written(call: Call, file: Path, made: dict[str, Any]) -> bool:
 
     On failure it stays in the response, because there is no other copy.
     """
-    from fleetwarden.app.storage.data_dir import write_secret
-
     try:
         write_secret(file, str(made["secret"]))
     except Misconfigured as error:
@@ -108,9 +108,6 @@ def _at_the_store(
 
     A new admin token replaces a missing or invalid `admin.token`.
     """
-    from fleetwarden.app.storage.data_dir import keep_token, kept_token
-    from fleetwarden.cli.backend import opened
-
     running = call.running()
     if running is not None:
         raise Refused(
@@ -202,8 +199,6 @@ def rotate(
 
 def _keep_if_kept(call: Call, made: dict[str, Any]) -> None:
     """Update `admin.token` if it contains the rotated secret."""
-    from fleetwarden.app.storage.data_dir import keep_token, token_file
-
     if call.names_a_plane or made["name"] not in ("admin", "admin-local") or not token_file(call.settings).exists():
         return
     file = keep_token(call.settings, str(made["secret"]))

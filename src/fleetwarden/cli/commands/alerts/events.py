@@ -8,6 +8,8 @@ import typer
 
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.domain.identifiers import rfc3339
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 SHAPES: Final = ("alertmanager", "uptime-kuma", "grafana", "portainer", "generic")
@@ -83,9 +85,6 @@ def _labels(given: list[str]) -> dict[str, str]:
 
 def _made(shape: str, fields: dict[str, str], labels: dict[str, str], *, resolved: bool) -> dict[str, Any]:
     """Build a payload in the given sender's format, timestamped now."""
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.domain.identifiers import rfc3339
-
     if shape not in SHAPES:
         raise typer.BadParameter(f"--shape {shape!r} is not one of {', '.join(SHAPES)}")
     now = rfc3339(system_clock().now()) or ""

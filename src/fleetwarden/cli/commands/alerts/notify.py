@@ -7,6 +7,7 @@ import typer
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
+lazy from fleetwarden.app.config.check import check_notify
 
 notify = group("notify", "check", "Validate and test notification targets.")
 
@@ -20,8 +21,6 @@ def check(
     ] = None,
 ) -> None:
     """Validate notify.yml and show its routes."""
-    from fleetwarden.app.config.check import check_notify
-
     found = check_notify(folder or call.settings.config_dir)
     if call.as_json:
         call.show_json(found)

@@ -9,6 +9,7 @@ from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import counted
+lazy from fleetwarden.app.config.check import check_playbooks
 
 playbooks = group("playbooks", "list", "List and validate alert playbooks.")
 
@@ -57,8 +58,6 @@ def check(
     ] = None,
 ) -> None:
     """Validate a playbook file."""
-    from fleetwarden.app.config.check import check_playbooks
-
     file = path or call.settings.config_file("playbooks.yml")
     found = check_playbooks(file)
     if found.problems:

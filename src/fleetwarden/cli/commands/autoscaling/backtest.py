@@ -3,6 +3,11 @@
 from fleetwarden.cli.commands.autoscaling import replay
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.domain.identifiers import SECOND
+lazy from fleetwarden.cli.render.backtest import show
+lazy from fleetwarden.lab.comparison import compare as played
+lazy from fleetwarden.lab.comparison import wanted_signals
+lazy from fleetwarden.lab.recordings import at_ticks
+lazy from fleetwarden.lab.report import page as written
 
 
 @unconnected
@@ -27,12 +32,6 @@ def backtest(
     decimal_mark: replay.DecimalMarkOption = None,
 ) -> None:
     """Replay recorded load against a service's autoscaling configuration."""
-    from fleetwarden.cli.render.backtest import show
-    from fleetwarden.lab.comparison import compare as played
-    from fleetwarden.lab.comparison import wanted_signals
-    from fleetwarden.lab.recordings import at_ticks
-    from fleetwarden.lab.report import page as written
-
     options = replay.RecordingOptions(signals, prometheus, query or (), span, start, end, step)
     replay.check_page(page)
     blocks = replay.blocks_of(call, service, compare or ())

@@ -8,18 +8,17 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy import msgspec
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.cli.options import group
 from fleetwarden.cli.terminal import clean
 from fleetwarden.domain.errors import Conflict, Misconfigured
-
-if TYPE_CHECKING:
-    from fleetwarden.lab.campaign.evidence import Evidence
-
+lazy from fleetwarden.lab.campaign import evidence, runner
+lazy from fleetwarden.lab.campaign.evidence import Evidence
 
 campaign = group("campaign", "run", "Test the plane at scale on a simulated fleet, and sign the evidence.")
 
@@ -36,8 +35,6 @@ def run(
     seed: Annotated[int, typer.Option(min=0, max=2**32, help="Selects the services that meet incidents.")] = 0,
 ) -> None:
     """Drive a simulated fleet through load, failures and deploys, and audit it. Exits 1 if a check fails."""
-    from fleetwarden.lab.campaign import evidence, runner
-
     signer = evidence.private_key(key)
     if output.exists():
         raise Conflict(f"{output} exists already; it is not overwritten", hint="name another file with --output")
@@ -70,8 +67,6 @@ def verify(
     ] = None,
 ) -> None:
     """Check an evidence file. Exits 1 if it was changed, has another signer or records a failure."""
-    from fleetwarden.lab.campaign import evidence
-
     result, signer = evidence.verify(file, None if public_key is None else evidence.public_key(public_key))
     caveat = "; anyone can sign a file, so name the key you trust with --public-key" if public_key is None else ""
     _report(call, result, signer, f"valid signature by {signer}{caveat}")
@@ -94,8 +89,6 @@ def _scratch_folder() -> Iterator[Path]:
 
 
 def _report(call: Call, result: Evidence, signer: str, signature: str) -> None:
-    import msgspec
-
     audit = result.campaign.audit
     if call.as_json:
         call.show_json({"evidence": msgspec.to_builtins(result), "public_key": signer})

@@ -7,13 +7,12 @@ import typer
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.presentation.times import spelled
+lazy from fleetwarden.lab.walkthrough import Step, walk
 
 
 @unconnected
 def lab(call: Call) -> None:
     """Demonstrate autoscaling on a simulated fleet. Exits 1 if a step has an unexpected result."""
-    from fleetwarden.lab.walkthrough import Step, walk
-
     screen, chapter = call.screen, [""]
 
     def show_step(step: Step) -> None:

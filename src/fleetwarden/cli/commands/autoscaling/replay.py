@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, tzinfo
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 from zoneinfo import ZoneInfo
 
 import typer
@@ -14,13 +14,15 @@ from fleetwarden.cli.options import Duration
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros, instant
 from fleetwarden.presentation.times import parsed
-
-if TYPE_CHECKING:
-    from fleetwarden.domain.signals.model import Aggregation
-    from fleetwarden.domain.signals.parser import SignalsDocument
-    from fleetwarden.domain.specs.scaling import ScalingBlock
-    from fleetwarden.lab.recordings import Recording
-
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.domain.signals.model import Aggregation
+lazy from fleetwarden.domain.signals.parser import SignalsDocument
+lazy from fleetwarden.domain.specs.scaling import ScalingBlock
+lazy from fleetwarden.lab.blocks import DECLARED, alternative, declared_block, declared_owners, declared_signals
+lazy from fleetwarden.lab.csv_cells import DateOrder, DecimalMark, Notation
+lazy from fleetwarden.lab.csv_recordings import read_csv
+lazy from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
+lazy from fleetwarden.lab.recordings import Recording
 
 STEP_S = 15.0
 
@@ -112,8 +114,6 @@ class RecordingOptions:
 
 def blocks_of(call: Call, service: str, compared: Sequence[str]) -> list[tuple[str, ScalingBlock]]:
     """The declared block, followed by the alternatives."""
-    from fleetwarden.lab.blocks import DECLARED, alternative, declared_block
-
     settings = call.settings
     override = settings.fleet_desired_state_path or settings.config_dir / "desired-state.yml"
     declared = declared_block(settings.fleet_registry_path, override, settings.config_dir, service)
@@ -128,8 +128,6 @@ def blocks_of(call: Call, service: str, compared: Sequence[str]) -> list[tuple[s
 
 
 def signals_of(call: Call) -> SignalsDocument:
-    from fleetwarden.lab.blocks import declared_signals
-
     settings = call.settings
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
     return declared_signals(settings.config_dir, url)
@@ -137,8 +135,6 @@ def signals_of(call: Call) -> SignalsDocument:
 
 def aggregations_of(service: str, names: Sequence[str], document: SignalsDocument) -> dict[str, Aggregation]:
     """Each signal's aggregation. Undeclared signals are totals, as in `recommend`."""
-    from fleetwarden.domain.signals.model import Aggregation
-
     found = {name: document.definition(service, name) for name in names}
     return {
         name: Aggregation.FLEET_TOTAL if definition is None else definition.aggregation
@@ -157,19 +153,12 @@ def recording_of(
     decimal_mark: str | None,
 ) -> tuple[Recording, list[str]]:
     if options.csv is not None:
-        from fleetwarden.lab.csv_cells import DateOrder, DecimalMark, Notation
-        from fleetwarden.lab.csv_recordings import read_csv
-
         order = DateOrder(date_order) if date_order else None
         mark = DecimalMark[decimal_mark.upper()] if decimal_mark else None
         recording = read_csv(options.csv, names, Notation(zone_of(zone), order, mark))
         return recording, list(recording.notes)
     if zone or date_order or decimal_mark:
         raise Misconfigured("--timezone, --date-order and --decimal-mark apply to --signals only")
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.lab.blocks import declared_owners
-    from fleetwarden.lab.prometheus_recordings import Range, definitions_for, read_range, source_of
-
     now = system_clock().now()
     end = now if options.end is None else _moment(options.end, "--end")
     start = end - round((options.span or 0) * SECOND) if options.start is None else _moment(options.start, "--start")

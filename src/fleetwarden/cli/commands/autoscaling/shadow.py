@@ -7,6 +7,8 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.cli.render.shadow import show_report, show_reports
 
 shadow = typer.Typer(
     name="shadow",
@@ -35,9 +37,6 @@ def report(
     cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Cursor from the previous page.")] = None,
 ) -> None:
     """Compare recorded recommendations with the counts that another controller set."""
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.cli.render.shadow import show_report, show_reports
-
     began = since_of(since, system_clock().now())
     if service is not None:
         answered = call.plane().ask("GET", f"/services/{quoted(service)}/shadow", query={"since": began})

@@ -6,6 +6,9 @@ import typer
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.cli.render.signals import show_readings
+lazy from fleetwarden.domain.identifiers import rfc3339
 
 signals = group("signals", "check", "Check and push autoscaling metrics.")
 
@@ -20,8 +23,6 @@ def check(
     cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Cursor from the previous page.")] = None,
 ) -> None:
     """Show each signal's current value and age. Exits 1 if one has no usable sample."""
-    from fleetwarden.cli.render.signals import show_readings
-
     plane, query = call.plane(), {"limit": limit, "cursor": cursor}
     body = plane.get("/signals", query)
     while limit is None and cursor is None and body["next"] is not None:
@@ -58,9 +59,6 @@ def push(
     ] = None,
 ) -> None:
     """Push one sample with the current time."""
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.domain.identifiers import rfc3339
-
     sample = {
         "source": source,
         "service": service,

@@ -1,7 +1,8 @@
 """`tune`: find the cheapest scaling block for a recorded load. Needs no plane, and changes nothing."""
 
 import math
-from typing import TYPE_CHECKING, Annotated
+from dataclasses import replace
+from typing import Annotated
 
 import typer
 
@@ -9,11 +10,10 @@ from fleetwarden.cli.commands.autoscaling import replay
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.cli.options import Duration
 from fleetwarden.domain.errors import Misconfigured
-
-if TYPE_CHECKING:
-    from fleetwarden.domain.specs.scaling import ScalingBlock
-    from fleetwarden.lab.tuning.tuner import Tuning
-
+lazy from fleetwarden.domain.specs.scaling import ScalingBlock
+lazy from fleetwarden.lab.recordings import at_ticks
+lazy from fleetwarden.lab.tuning import report, tuner
+lazy from fleetwarden.lab.tuning.tuner import Tuning
 
 READY_AFTER_S = 60.0
 
@@ -65,11 +65,6 @@ def tune(
     decimal_mark: replay.DecimalMarkOption = None,
 ) -> None:
     """Find the cheapest scaling block that serves a recorded load."""
-    from dataclasses import replace
-
-    from fleetwarden.lab.recordings import at_ticks
-    from fleetwarden.lab.tuning import report, tuner
-
     options = replay.RecordingOptions(signals, prometheus, query or (), span, start, end, step)
     replay.check_page(page)
     blocks = replay.blocks_of(call, service, compare or ())
@@ -110,8 +105,6 @@ def _progress(step: str) -> None:
 
 
 def _show(call: Call, service: str, tuning: Tuning) -> None:
-    from fleetwarden.lab.tuning import report
-
     screen = call.screen
     screen.line(f"# fleet.yml, under the service {service}:")
     for line in report.block_text(tuning).splitlines():

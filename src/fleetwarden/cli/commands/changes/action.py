@@ -15,6 +15,8 @@ from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.presentation.labels import asked_for, status_word
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.domain.releases.names import short
 
 action = typer.Typer(
     name="action", help="Propose actions and report external ones.", no_args_is_help=True, rich_markup_mode=None
@@ -107,8 +109,6 @@ def _shortener(call: Call, body: dict[str, Any]) -> Callable[[str], str]:
     """Return the function that puts short names in place of a release's images."""
     if call.as_json or body["kind"] not in (SHORT["deploy"], SHORT["rollback"]):
         return str
-    from fleetwarden.domain.releases.names import short
-
     names = call.versions(body["target"]).get("version_names", {})
     if body["kind"] == SHORT["deploy"] and "@" not in (version := str(body["params"].get("version"))):
         names.pop(version, None)  # the tag may have moved since it got its name
@@ -217,8 +217,6 @@ def _show(call: Call, proposed: dict[str, Any], short: Callable[[str], str], *, 
 
 def _await(call: Call, client: PlaneClient, proposed: dict[str, Any], short: Callable[[str], str]) -> bool:
     """Poll until the action ends, store the outcome in `proposed`, and return whether it succeeded."""
-    from fleetwarden.app.storage.data_dir import system_clock
-
     clock = system_clock()
     while True:
         number = proposed["action_id"] or _begun(client, proposed)

@@ -7,6 +7,7 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration, group
+lazy from fleetwarden.cli.render.plan import override_words, show_overrides
 
 override = group("override", "list", "Override replicas or state.")
 
@@ -33,8 +34,6 @@ def set_(
 
     Replaces any earlier override. The resulting actions are subject to policy.
     """
-    from fleetwarden.cli.render.plan import override_words
-
     body = {"replicas": replicas, "state": state, "for_s": for_s, "reason": reason}
     item = call.plane().ask("PUT", f"/services/{quoted(service)}/override", body=body).body
     if call.as_json:
@@ -63,8 +62,6 @@ def list_(
     cursor: Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")] = None,
 ) -> None:
     """List current and past overrides."""
-    from fleetwarden.cli.render.plan import show_overrides
-
     with call.authority() as authority:
         body = authority.page("service_overrides", {"target": target, "limit": limit, "cursor": cursor})
         now = authority.now()

@@ -11,6 +11,9 @@ from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration
 from fleetwarden.presentation.times import shown
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.domain.releases.names import short
+lazy from fleetwarden.presentation.help_entries import help_commands
 
 rollout = typer.Typer(
     name="rollout", help="Follow, pause, promote or abort a rollout.", no_args_is_help=True, rich_markup_mode=None
@@ -32,8 +35,6 @@ def status(
     ] = None,
 ) -> None:
     """Show the latest rollout and the replicas of each revision."""
-    from fleetwarden.app.storage.data_dir import system_clock
-
     if timeout is not None and not watch:
         raise typer.BadParameter("it needs --watch", param_hint="--timeout")
     path, clock = f"/services/{quoted(service)}/rollout", system_clock()
@@ -64,9 +65,6 @@ def _line(body: Mapping[str, Any]) -> str:
 
 
 def _show(call: Call, body: Mapping[str, Any]) -> None:
-    from fleetwarden.domain.releases.names import short
-    from fleetwarden.presentation.help_entries import help_commands
-
     version = body["exact_version"] or body["version"] or ""
     pinned = "@" in version  # a tag may have moved since it got its name
     names = call.versions(body["service"]).get("version_names", {}) if pinned else {}

@@ -11,6 +11,7 @@ from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration
 from fleetwarden.domain.errors import Misconfigured
+lazy from fleetwarden.domain.releases.names import version_named
 
 REASON = "requested from the command line"
 Reason = Annotated[str, typer.Option("--reason", "-m", metavar="TEXT", help="Reason, for the audit log.")]
@@ -25,8 +26,6 @@ def _propose(call: Call, verb: str, service: str, reason: str, wait: bool, break
     name = str(given.get("version"))
     names_build = name.endswith(")")  # as in "latest (as of 2026-03-01)"
     if names_build or re.fullmatch(r"v?\d+\.[^:/]*", name) or (verb == "rollback" and ":" in name and "/" not in name):
-        from fleetwarden.domain.releases.names import version_named
-
         found = call.versions(service)
         restorable = [each["version"] for each in found.get("known", ()) if verb == "rollback"]
         given["version"] = version_named(name, found.get("version_names", {}), restorable)

@@ -23,6 +23,8 @@ from fleetwarden.presentation.snapshots import (
     taken_before,
     time_of,
 )
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.domain.releases.names import short
 
 snapshots = group("snapshots", "list", "List, take, read, restore or remove the copies of a service's data.")
 SnapshotArgument = Annotated[str, typer.Argument(metavar="ID", help="The snapshot, from the list.")]
@@ -58,8 +60,6 @@ def list_snapshots(call: Call, service: ServiceArgument) -> None:
 
 
 def _show_copies(call: Call, service: str, copies: list[dict[str, Any]]) -> None:
-    from fleetwarden.domain.releases.names import short
-
     names = call.versions(service).get("version_names", {})
     rows = [
         (
@@ -109,8 +109,6 @@ def accept(
 @connected
 def take(call: Call, service: ServiceArgument) -> None:
     """Copy a service's data now, without stopping it. The copy is kept until you remove it."""
-    from fleetwarden.app.storage.data_dir import system_clock
-
     clock = system_clock()
     plane, began = call.plane(), clock.monotonic()
     snapshot, reported_s = plane.ask("POST", _path(service)).body["id"], 0.0
@@ -163,8 +161,6 @@ def export(call: Call, service: ServiceArgument, snapshot: SnapshotArgument, pat
     if sys.stdout.isatty() or call.as_json:
         hint = "add > copy.tar or | tar x, and with docker compose exec, the option -T"
         raise Misconfigured("the output is a tar archive, which is neither JSON nor fit for a terminal", hint=hint)
-    from fleetwarden.app.storage.data_dir import system_clock
-
     clock = system_clock()
     size, reported_at = 0, clock.monotonic()
     for chunk in call.plane().download(f"{_path(service)}/{quote(snapshot, safe='')}/archive", {"path": path}):

@@ -9,6 +9,8 @@ from fleetwarden.cli.commands.inspection.status import ServiceArgument
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import NotFound, Refused
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.cli.render.updates import show_updates
 
 CHECK_S = 60.0
 updates = group("updates", "list", "List, deploy, skip or pause the updates of services that follow a registry.")
@@ -18,8 +20,6 @@ updates = group("updates", "list", "List, deploy, skip or pause the updates of s
 @connected
 def list_updates(call: Call) -> None:
     """List what is available, waiting, held and failed, and the recent updates."""
-    from fleetwarden.cli.render.updates import show_updates
-
     with call.authority() as authority:
         body, now = authority.page("updates", {}), authority.now()
     if call.as_json:
@@ -32,9 +32,6 @@ def list_updates(call: Call) -> None:
 @connected
 def check(call: Call) -> None:
     """Poll the registries now, wait up to a minute for the result, and list it."""
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.cli.render.updates import show_updates
-
     plane, clock = call.plane(), system_clock()
     end = clock.monotonic() + CHECK_S
     response = plane.ask("POST", "/updates/check")

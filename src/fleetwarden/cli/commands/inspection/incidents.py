@@ -7,6 +7,10 @@ import typer
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
 from fleetwarden.cli.options import CursorOption, LimitOption, SinceOption, group
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.cli.render.incidents import show_incident, show_incidents
+lazy from fleetwarden.cli.terminal import clean
+lazy from fleetwarden.presentation import postmortem
 
 incidents = group("incidents", "list", "List incidents, or show one with its next step and timeline.")
 
@@ -22,9 +26,6 @@ def list_incidents(
     cursor: CursorOption = None,
 ) -> None:
     """List incidents, the open ones first."""
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.cli.render.incidents import show_incidents
-
     if state not in (None, "open", "resolved"):
         raise typer.BadParameter("expected open or resolved", param_hint="--state")
     filters = {"state": state, "target": target, "since": since, "limit": limit}
@@ -48,10 +49,6 @@ def show(
     markdown: Annotated[bool, typer.Option("--markdown", help="Print it as Markdown, for a post-mortem.")] = False,
 ) -> None:
     """Show an incident: impact, cause, what was tried, what blocks it, and the next step."""
-    from fleetwarden.cli.render.incidents import show_incident
-    from fleetwarden.cli.terminal import clean
-    from fleetwarden.presentation import postmortem
-
     if markdown and call.as_json:
         raise typer.BadParameter("it cannot be combined with --json", param_hint="--markdown")
     with call.authority() as authority:

@@ -7,13 +7,13 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.durations import since_of
+lazy from fleetwarden.app.storage.data_dir import system_clock
+lazy from fleetwarden.cli.render.plan import show_history, show_plan
 
 
 @connected
 def plan(call: Call) -> None:
     """Preview the reconciler's next actions without changing anything."""
-    from fleetwarden.cli.render.plan import show_plan
-
     body = call.plane().get("/plan")
     if call.as_json:
         call.show_json(body)
@@ -32,9 +32,6 @@ def history(
     cursor: Annotated[str | None, typer.Option("--cursor", metavar="C", help="Cursor from the previous page.")] = None,
 ) -> None:
     """Show a service's decisions, actions, overrides, drift and notifications."""
-    from fleetwarden.app.storage.data_dir import system_clock
-    from fleetwarden.cli.render.plan import show_history
-
     given = {"since": since_of(since, system_clock().now()), "limit": limit, "cursor": cursor}
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/history", query=given)
     if call.as_json:

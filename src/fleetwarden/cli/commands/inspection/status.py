@@ -7,6 +7,9 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
+lazy from fleetwarden.cli.render import status as render_status
+lazy from fleetwarden.cli.render.explain import show_explanation
+lazy from fleetwarden.cli.render.incidents import show_open
 
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]
 
@@ -38,9 +41,6 @@ def status(
 
 
 def _show(call: Call, service: str | None, pid: int | None, *, address: bool, host: str) -> None:
-    from fleetwarden.cli.render import status as render_status
-    from fleetwarden.cli.render.incidents import show_open
-
     if pid is not None and service is None:
         raise Misconfigured("--pid needs a service", hint=f"such as {call.command('status web --pid 0')}")
     if host and service is not None:
@@ -85,8 +85,6 @@ def _of_host(services: list[dict[str, Any]], host: str) -> list[dict[str, Any]]:
 @connected
 def explain(call: Call, service: ServiceArgument) -> None:
     """Explain why a service was or was not acted on: rule, budgets and evidence."""
-    from fleetwarden.cli.render.explain import show_explanation
-
     body = call.plane().get(f"/services/{quoted(service)}/explain")
     if call.as_json:
         call.show_json(body)

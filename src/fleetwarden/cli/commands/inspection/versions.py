@@ -8,13 +8,12 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import NotFound
+lazy from fleetwarden.cli.render.captures import show_output, show_versions
 
 
 @connected
 def versions(call: Call, service: Annotated[str, typer.Argument(metavar="SERVICE", help="Service name.")]) -> None:
     """Show a service's declared and running versions, and what each release has changed."""
-    from fleetwarden.cli.render.captures import show_versions
-
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/versions")
     releases = call.plane().get(f"/services/{quoted(service)}/releases")
     body = {**answered.body, "synced_by": releases["synced_by"], "releases": releases["items"]}
@@ -40,8 +39,6 @@ def logs(
 
     The service must run on the host of the queried plane.
     """
-    from fleetwarden.cli.render.captures import show_output
-
     answered = call.plane().ask("GET", f"/services/{quoted(service)}/logs")
     body = dict(answered.body)
     there = [str(instance["id"]) for instance in body["instances"]]

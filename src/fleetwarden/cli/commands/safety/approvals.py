@@ -3,7 +3,7 @@
 Voting needs a running plane, which observes the service again before executing.
 """
 
-from typing import TYPE_CHECKING, Annotated, Any, cast
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -12,10 +12,9 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import parse_id, show_id
-
-if TYPE_CHECKING:
-    from fleetwarden.app.responses import core
-
+lazy from fleetwarden.app.responses import core
+lazy from fleetwarden.cli.render.approvals import show_approval, show_approvals
+lazy from fleetwarden.domain.lifecycles import ApprovalState
 
 EVERY = "any"
 approvals = group("approvals", "list", "List, grant and reject approvals.")
@@ -41,8 +40,6 @@ def list_(
     cursor: Annotated[int | None, typer.Option("--cursor", metavar="N", help="Cursor from the previous page.")] = None,
 ) -> None:
     """List approvals, by default the pending ones."""
-    from fleetwarden.cli.render.approvals import show_approvals
-
     _known_state(state)
     wanted = None if state == EVERY else state
     with call.authority() as authority:
@@ -63,8 +60,6 @@ def _names(call: Call, items: list[core.Approval]) -> dict[str, dict[str, str]]:
 
 
 def _known_state(state: str) -> None:
-    from fleetwarden.domain.lifecycles import ApprovalState
-
     known = [*map(str, ApprovalState), EVERY]
     if state not in known:
         raise Misconfigured(f"--state {state!r} is not an approval state", hint=f"one of {', '.join(known)}")
@@ -74,8 +69,6 @@ def _known_state(state: str) -> None:
 @connected
 def show(call: Call, name: IdArgument) -> None:
     """Show an approval's request and votes."""
-    from fleetwarden.cli.render.approvals import show_approval
-
     with call.authority() as authority:
         item = cast("core.Approval", authority.show("approvals", name))
         now = authority.now()

@@ -1,7 +1,7 @@
 """`policy check`: validate a policy file. `explain` and `test` are in `policy_test`."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -12,10 +12,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation.labels import counted
-
-if TYPE_CHECKING:
-    from fleetwarden.app.config.check import PolicyFindings
-
+lazy from fleetwarden.app.config.check import PolicyFindings, check_policy
 
 policy = typer.Typer(
     name="policy", help="Validate, explain and test the policy.", no_args_is_help=True, rich_markup_mode=None
@@ -32,8 +29,6 @@ def check(
     ] = None,
 ) -> None:
     """Validate the policy against the services in fleet.yml."""
-    from fleetwarden.app.config.check import PolicyFindings, check_policy
-
     file, folder = policy_test.chosen(call, path)
     if file is None:
         found = PolicyFindings(file=str((folder or Path()) / policy_test.POLICY))

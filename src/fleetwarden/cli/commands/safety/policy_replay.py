@@ -4,7 +4,7 @@ import json
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -13,9 +13,9 @@ from fleetwarden.cli.backend import Backend
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.presentation.labels import counted
-
-if TYPE_CHECKING:
-    from fleetwarden.domain.policy.strictness import Loosening
+lazy from fleetwarden.app.config.policy_test import policy_in, policy_of
+lazy from fleetwarden.domain.policy.replay import Replay, change_of
+lazy from fleetwarden.domain.policy.strictness import Loosening, loosenings
 
 PAGE = 500
 
@@ -27,10 +27,6 @@ def replay(
     check: Annotated[bool, typer.Option("--check", help="Exit 1 if anything is loosened.")] = False,
 ) -> None:
     """List what another policy loosens, and the recorded requests that it would have decided more leniently."""
-    from fleetwarden.app.config.policy_test import policy_in, policy_of
-    from fleetwarden.domain.policy.replay import Replay, change_of
-    from fleetwarden.domain.policy.strictness import loosenings
-
     policy = policy_of(file)
     candidate = Replay(policy)
     counts, separator = dict.fromkeys(("loosened", "tightened", "unchanged", "skipped"), 0), ""

@@ -17,6 +17,10 @@ from fleetwarden.cli.render.policy import Basis, show_explained, show_tried
 from fleetwarden.domain.actions import ACTUATED_KINDS
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.oidc import JOB_PREFIX
+lazy from fleetwarden.app.auth.sso.config import SsoFile
+lazy from fleetwarden.app.config import policy_test
+lazy from fleetwarden.domain.policy.command_cases import COMMANDS
+lazy from fleetwarden.domain.policy.commands import COMMAND_KINDS
 
 POLICY = "policy.yml"
 FileOption = Annotated[
@@ -68,9 +72,6 @@ def explain(
     admin: Annotated[bool, typer.Option("--admin", help="The caller of a command is an administrator.")] = False,
 ) -> None:
     """Show what the plane would answer to a request now, and which rule decides."""
-    from fleetwarden.app.config import policy_test
-    from fleetwarden.domain.policy.commands import COMMAND_KINDS
-
     fields: dict[str, Any] = {
         **({"kind": kind} if own else _kind_or_command(kind)),
         "admin": admin,
@@ -120,8 +121,6 @@ def try_cases(
     policy: FileOption = None,
 ) -> None:
     """Run policy test cases. Exits 1 if a case fails."""
-    from fleetwarden.app.config import policy_test
-
     if not cases.exists():
         raise Misconfigured(f"{cases} does not exist", hint="name a file of cases")
     file = None
@@ -143,8 +142,6 @@ def try_cases(
 
 def _kind_or_command(words: str) -> dict[str, str]:
     """A command that names an action is followed by its kind, as in `recover settle restart_service`."""
-    from fleetwarden.domain.policy.command_cases import COMMANDS
-
     command, _, kind = words.rpartition(" ")
     if command in COMMANDS:
         return {"command": command, "kind": SHORT.get(kind, kind)}
@@ -190,8 +187,6 @@ def _token_named(call: Call, name: str) -> dict[str, Any] | None:
 
 def _job_named(call: Call, name: str) -> dict[str, Any] | None:
     """The job of that name in the folder's `sso.yml`, in the shape of a token."""
-    from fleetwarden.app.auth.sso.config import SsoFile
-
     jobs = SsoFile(call.settings, log_problems=False).current().jobs
     return next(
         ({"person": name, "teams": list(job.access.teams)} for job in jobs if JOB_PREFIX + job.name == name), None

@@ -14,6 +14,8 @@ from fleetwarden.cli.commands.setup.down import stop_services, without_a_plane
 from fleetwarden.cli.commands.setup.up import PortOption, run_plane
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import Misconfigured
+lazy from fleetwarden.app.settings import ALIASES
+lazy from fleetwarden.app.storage.data_dir import system_clock
 
 MARKER = ".demo"
 
@@ -23,9 +25,6 @@ def demo(
     port: PortOption = None,
 ) -> None:
     """Run a demo fleet that heals and scales. Ctrl-C stops all of it."""
-    from fleetwarden.app.settings import ALIASES
-    from fleetwarden.app.storage.data_dir import system_clock
-
     if not (folder / MARKER).exists():
         _create(folder)
     for name in ALIASES.keys() - {"FLEET_HTTP_PORT"}:  # the settings of a real fleet must not reach the demo

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from fleetwarden.cli.context import Call, unconnected
+lazy from fleetwarden.app.config.discover import discover as run
 
 EndpointOption = Annotated[str | None, typer.Option(metavar="URL", help="Docker: the engine. Default: DOCKER_HOST.")]
 ContextOption = Annotated[str | None, typer.Option(metavar="NAME", help="Kubernetes: the kubeconfig context.")]
@@ -26,8 +27,6 @@ def discover(
     selector: SelectorOption = None,
 ) -> None:
     """Print existing workloads as a fleet.yml."""
-    from fleetwarden.app.config.discover import discover as run
-
     environment = {**os.environ, **call.settings.client_variables}
     namespaces = ",".join(namespace) if namespace else None
     result = run(source, environment, endpoint=endpoint, context=context, namespace=namespaces, selector=selector)

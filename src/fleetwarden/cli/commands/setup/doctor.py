@@ -9,6 +9,8 @@ import typer
 from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.presentation.labels import counted
+lazy from fleetwarden.app.diagnostics.checks import plain
+lazy from fleetwarden.app.diagnostics.doctor import examine_files, examine_here
 
 SIGNS = {"ok": "✓", "warning": "!", "error": "✗"}
 TONES = {"ok": "good", "warning": "warn", "error": "bad"}
@@ -26,9 +28,6 @@ def validate(
     folder: Annotated[Path | None, typer.Argument(metavar="[DIR]", help="Default: the current one.")] = None,
 ) -> None:
     """Check every file of a configuration folder, offline. Exits 2 on any error."""
-    from fleetwarden.app.diagnostics.checks import plain
-    from fleetwarden.app.diagnostics.doctor import examine_files
-
     _report(call, plain(examine_files(folder or call.config, os.environ).findings)["findings"], exit_code=2)
 
 
@@ -43,9 +42,6 @@ def _report(call: Call, findings: list[dict[str, Any]], *, exit_code: int) -> No
 
 
 def _findings(call: Call) -> list[dict[str, Any]]:
-    from fleetwarden.app.diagnostics.checks import plain
-    from fleetwarden.app.diagnostics.doctor import examine_here
-
     of_plane = _of_plane(call)
     failed = {each["service"] for each in of_plane if "service" in each}
     examined = examine_here(call.config, os.environ, failed)

@@ -10,7 +10,7 @@ import signal
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from threading import Event
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -20,11 +20,11 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import FleetError, Retryable
 from fleetwarden.presentation.labels import counted
 from fleetwarden.presentation.times import localised
-
-if TYPE_CHECKING:
-    from fleetwarden.app.storage.data_dir import RunningPlane
-    from fleetwarden.ports.system import Clock
-
+lazy from fleetwarden.app.auth.identity import local_admin
+lazy from fleetwarden.app.bootstrap import Plane
+lazy from fleetwarden.app.logs import start_logging, stop_logging
+lazy from fleetwarden.app.storage.data_dir import RunningPlane, system_clock
+lazy from fleetwarden.ports.system import Clock
 
 STALLED_AFTER_S = 120.0  # without progress; longer than a stop's grace period
 ASK_EVERY_S = 0.5
@@ -40,10 +40,6 @@ def over_http(client: PlaneClient) -> Ask:
 @contextmanager
 def without_a_plane(call: Call) -> Iterator[Ask]:
     """Run a temporary in-process plane with the reconciler off."""
-    from fleetwarden.app.auth.identity import local_admin
-    from fleetwarden.app.bootstrap import Plane
-    from fleetwarden.app.logs import start_logging, stop_logging
-
     settings = call.settings.model_copy(
         update={"fleet_reconciler": False, "fleet_autoscaler": False, "fleet_shards": 1}
     )
@@ -144,8 +140,6 @@ def down(
     ] = False,
 ) -> None:
     """Stop the plane. Services keep running unless --services is given."""
-    from fleetwarden.app.storage.data_dir import system_clock
-
     clock = system_clock()
     client = call.remote_if_ready()
     running = None if call.names_a_plane else call.running()

@@ -6,15 +6,19 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
 
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import digest
-
-if TYPE_CHECKING:
-    from fleetwarden.app.bootstrap import Plane
-
+lazy from fleetwarden.app.auth.identity import local_admin
+lazy from fleetwarden.app.bootstrap import Plane
+lazy from fleetwarden.app.config.discover import discover
+lazy from fleetwarden.app.config.generated import generate
+lazy from fleetwarden.app.diagnostics.checks import failed_releases
+lazy from fleetwarden.app.diagnostics.doctor import diagnose_substrates
+lazy from fleetwarden.app.diagnostics.generated import examine_generated
+lazy from fleetwarden.app.settings import GENERATED, configuration_files
+lazy from fleetwarden.app.storage.data_dir import prepare_data_folder, running_plane, write_secret
 
 NOTES_MAX = 10
 _PATHS = ("FLEET_REGISTRY_PATH", "ACTION_POLICY_PATH")
@@ -28,11 +32,6 @@ _TESTED, TESTED_MAX = "notify.tested", 64  # in the data folder: the digests of 
 
 def prepare(call: Call, source: str) -> None:
     """Write the configuration into the data folder, where `call.settings` then finds it. Raises Misconfigured."""
-    from fleetwarden.app.config.discover import discover
-    from fleetwarden.app.config.generated import generate
-    from fleetwarden.app.settings import GENERATED, configuration_files
-    from fleetwarden.app.storage.data_dir import prepare_data_folder, running_plane, write_secret
-
     settings = call.settings
     named = [name for name in _PATHS if name in settings.sources] + ["--config"] * (call.config is not None)
     if named:
@@ -64,11 +63,6 @@ def prepare(call: Call, source: str) -> None:
 
 def report(call: Call, plane: Plane) -> None:
     """It resolves Compose files, which may take a while."""
-    from fleetwarden.app.config.discover import discover
-    from fleetwarden.app.diagnostics.checks import failed_releases
-    from fleetwarden.app.diagnostics.doctor import diagnose_substrates
-    from fleetwarden.app.diagnostics.generated import examine_generated
-
     settings, fleet = plane.settings, plane.configuration.current().fleet
     failed = set(fleet.services)
     with suppress(FleetError):  # without the store, no release is known to be good
@@ -87,9 +81,6 @@ def report(call: Call, plane: Plane) -> None:
 
 def _unreached(plane: Plane) -> Iterator[str]:
     """Send a test message to each target that has never accepted one."""
-    from fleetwarden.app.auth.identity import local_admin
-    from fleetwarden.app.storage.data_dir import write_secret
-
     record = plane.settings.fleet_data_dir / _TESTED
     tested = record.read_text(encoding="ascii", errors="replace").split() if record.exists() else []
     files, failed = sorted(plane.settings.config_dir.glob("*.url")), 0

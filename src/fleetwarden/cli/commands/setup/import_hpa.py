@@ -9,6 +9,7 @@ import typer
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.domain.errors import Misconfigured
+lazy from fleetwarden.app.config.hpa_import import imported_hpa, read_source
 
 importing = typer.Typer(name="import", no_args_is_help=True, rich_markup_mode=None)
 
@@ -28,8 +29,6 @@ def hpa(
     context: Annotated[str, typer.Option("--context", metavar="NAME", help="Kubeconfig context to read from.")] = "",
 ) -> None:
     """Print HorizontalPodAutoscalers and KEDA ScaledObjects as scaling blocks and signals."""
-    from fleetwarden.app.config.hpa_import import imported_hpa, read_source
-
     if str(file) == "-" and not context:
         result = imported_hpa("standard input", sys.stdin.buffer.read(), _folder(call))
     else:

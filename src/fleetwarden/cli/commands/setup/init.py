@@ -18,6 +18,9 @@ from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.parsing.spellings import as_list
 from fleetwarden.domain.registry.labels import SCALE
 from fleetwarden.domain.specs.follow import Track
+lazy from fleetwarden.app.config.discover import DRY_RUN_GROUP, LIVE_GROUP, discover, opt_in_providers
+lazy from fleetwarden.app.config.generated import generate
+lazy from fleetwarden.app.config.notify_variable import notify_targets
 
 USUAL = Path("fleet")
 WRITTEN = (  # name, packaged file, description
@@ -61,9 +64,6 @@ def init(
             raise Misconfigured(f"--by-label excludes --{given[0]}", hint="edit the selector in fleet.yml afterwards")
         if auto:
             raise Misconfigured("--by-label excludes --auto", hint="add scale to FLEET_AUTO")
-        from fleetwarden.app.config.generated import generate
-        from fleetwarden.app.config.notify_variable import notify_targets
-
         settings = Call().settings
         texts = generate(source, settings, os.environ)
         summary = [*notify_targets(settings).warnings, "Remove --from, and the variables that these files replace."]
@@ -77,8 +77,6 @@ def init(
         texts = switched_on(texts)
         about["policy.yml"] = "the action policy: autoscaling is automatic, and other changes require approval"
     if source is not None:
-        from fleetwarden.app.config.discover import DRY_RUN_GROUP, LIVE_GROUP, discover, opt_in_providers
-
         result = discover(source, os.environ, **flags)
         can_select = result.found.all_selector is not None or source in opt_in_providers()
         by_selector = can_select and follow is None and (result.prefers_selector or scales)

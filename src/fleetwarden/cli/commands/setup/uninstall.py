@@ -3,16 +3,14 @@
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.presentation.labels import counted
-
-if TYPE_CHECKING:
-    from fleetwarden.app.uninstall import Leftover
+lazy from fleetwarden.app.uninstall import Leftover, retire_host, stopped_installation
 
 
 @unconnected
@@ -34,8 +32,6 @@ def uninstall(
     ] = "",
 ) -> None:
     """Remove what a stopped plane has left on its Docker engine, and retire its host. Services keep running."""
-    from fleetwarden.app.uninstall import stopped_installation
-
     _require_local(call)
     with stopped_installation(call.settings, endpoint, str(tls.absolute()) if tls else "", image) as installation:
         found, host = installation.leftovers.find(snapshots or ()), installation.shared_host()
@@ -111,8 +107,6 @@ def _retired(host: str, services: Sequence[str]) -> str:
 @unconnected
 def retire(call: Call, host: Annotated[str, typer.Argument(metavar="HOST", help="The host's FLEET_HOST.")]) -> None:
     """Make a shared store forget a host whose plane is gone, and the containers that it discovered."""
-    from fleetwarden.app.uninstall import retire_host
-
     _require_local(call)
     services = retire_host(call.settings, host)
     call.answer({"host": host, "services": services}, _retired(host, services))

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from threading import Event, Thread
 from types import FrameType
-from typing import TYPE_CHECKING, Annotated, Any, Self
+from typing import Annotated, Any, Self
 
 import typer
 
@@ -24,12 +24,31 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.presentation.labels import counted
-
-if TYPE_CHECKING:
-    from fleetwarden.app.bootstrap import Plane
-    from fleetwarden.app.responses import core
-    from fleetwarden.app.settings import Settings
-
+lazy from fleetwarden.app.auth.identity import Unauthenticated, local_admin, new_secret
+lazy from fleetwarden.app.auth.initial_token import first_admin_token
+lazy from fleetwarden.app.bootstrap import Plane
+lazy from fleetwarden.app.diagnostics.generated import variable_warnings
+lazy from fleetwarden.app.listing import Tail
+lazy from fleetwarden.app.logs import start_logging, stop_logging
+lazy from fleetwarden.app.monitoring.failed_start import page_failed_start
+lazy from fleetwarden.app.notifications.operations import failing_targets
+lazy from fleetwarden.app.offline import configuration_of
+lazy from fleetwarden.app.responses import core
+lazy from fleetwarden.app.settings import Settings
+lazy from fleetwarden.app.storage.data_dir import (
+    Announcement,
+    forget_token,
+    keep_self_signed,
+    keep_token,
+    kept_token,
+    prepare_data_folder,
+    system_clock,
+    token_file,
+)
+lazy from fleetwarden.app.storage.full_disk import DiskFull, naming_a_full_disk
+lazy from fleetwarden.cli.render import up as render_up
+lazy from fleetwarden.cli.render.up import LINES_MAX, settled, show_activity, show_outcome
+lazy from fleetwarden.web.server import Beyond, serve
 
 READY_WITHIN_S = 20.0  # for the screen only: what takes longer goes on becoming ready
 DRAIN_S = 30.0
@@ -94,9 +113,6 @@ def _import_without_extras(*, uses_docker: bool) -> None:
 
 def run_plane(call: Call, port: int | None) -> int:
     """Run a plane until it is asked to stop, and return the number of services left running."""
-    from fleetwarden.app.logs import start_logging, stop_logging
-    from fleetwarden.app.storage.data_dir import prepare_data_folder
-
     settings = _settings(call, port)
     with _paging_on_a_full_disk(settings):
         prepare_data_folder(settings)
@@ -112,16 +128,10 @@ def run_plane(call: Call, port: int | None) -> int:
 
 @contextmanager
 def _paging_on_a_full_disk(settings: Settings) -> Iterator[None]:
-    from fleetwarden.app.storage.full_disk import DiskFull, naming_a_full_disk
-
     try:
         with naming_a_full_disk(settings):
             yield
     except DiskFull as error:
-        from fleetwarden.app.monitoring.failed_start import page_failed_start
-        from fleetwarden.app.offline import configuration_of
-        from fleetwarden.app.storage.data_dir import system_clock
-
         with suppress(FleetError):  # the start's own error is the one to show
             page_failed_start(settings, configuration_of(settings, system_clock()), error.message)
         raise
@@ -188,9 +198,6 @@ def _loading() -> Iterator[None]:
 
 def _run(call: Call, settings: Settings, ending: _Ending) -> int:
     with _loading():
-        from fleetwarden.app.bootstrap import Plane
-        from fleetwarden.app.storage.data_dir import Announcement, keep_self_signed
-
         plane = Plane(settings)
     announcement = Announcement(settings, plane.store, plane.clock)
     try:
@@ -231,10 +238,6 @@ def _still_running(plane: Plane) -> int:
 
 def _wait(call: Call, plane: Plane, ending: _Ending, serving: _Serving) -> None:
     """Print actions, new approvals and failing messages until shutdown is requested or the server exits."""
-    from fleetwarden.app.listing import Tail
-    from fleetwarden.app.notifications.operations import failing_targets
-    from fleetwarden.cli.render.up import show_activity
-
     failing: list[str] = []
     rounds = count()
     tails = Tail(plane.store, "executions"), Tail(plane.store, "approvals")
@@ -284,8 +287,6 @@ class _Serving:
         settings = self._settings
         secure = settings.fleet_http_tls_self_signed or settings.fleet_http_tls_cert_file
         try:
-            from fleetwarden.web.server import Beyond, serve
-
             serve(
                 self._plane,
                 host=settings.fleet_http_host,
@@ -316,10 +317,6 @@ def _token(call: Call, plane: Plane, settings: Settings) -> str:
 
     The secret is written to its file before it is activated, so a crash in between cannot lock the user out.
     """
-    from fleetwarden.app.auth.identity import Unauthenticated, new_secret
-    from fleetwarden.app.auth.initial_token import first_admin_token
-    from fleetwarden.app.storage.data_dir import forget_token, keep_token, kept_token, token_file
-
     if settings.fleet_admin_token is not None:
         first_admin_token(plane.store, settings, "")
         return "token: the one in FLEET_ADMIN_TOKEN"
@@ -348,9 +345,6 @@ def _greet(call: Call, plane: Plane, body: core.Status, console: str, wanted: Ev
 
     `body` is the status from just before startup.
     """
-    from fleetwarden.app.diagnostics.generated import variable_warnings
-    from fleetwarden.cli.render import up as render_up
-
     reported_later = variable_warnings(plane.settings, os.environ)  # by `from_labels.report`
     banner = body.copy()
     banner["warnings"] = [each for each in body["warnings"] if each not in reported_later]
@@ -365,15 +359,11 @@ def _greet(call: Call, plane: Plane, body: core.Status, console: str, wanted: Ev
 
 
 def _status(plane: Plane) -> core.Status:
-    from fleetwarden.app.auth.identity import local_admin
-
     return plane.fleet.status(local_admin())
 
 
 def _lines(call: Call, plane: Plane, body: core.Status, wanted: Event) -> list[core.Service]:
     """Print each service once it settles, or its current state after a timeout."""
-    from fleetwarden.cli.render.up import LINES_MAX, settled, show_outcome
-
     names = [service["name"] for service in body["services"]]
     if not names:
         call.progress("no services are loaded")

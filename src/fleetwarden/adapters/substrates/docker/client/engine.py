@@ -13,9 +13,16 @@ from copy import copy
 from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import Any, BinaryIO
 
 import msgspec
+lazy from docker import APIClient, auth
+lazy from docker.errors import APIError, DockerException, create_api_error_from_http_exception
+lazy from docker.types import CancellableStream
+lazy from docker.utils import parse_repository_tag, version_lt
+lazy from requests import HTTPError as StatusError
+lazy from requests import Response
+lazy from urllib3.exceptions import HTTPError
 
 from fleetwarden.adapters.docker_config import config_file, read_login
 from fleetwarden.adapters.substrates.docker.client import podman
@@ -24,12 +31,8 @@ from fleetwarden.adapters.substrates.docker.client.own_container import own_cont
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.errors import Misconfigured, Retryable
 from fleetwarden.domain.redaction import redact
-
-if TYPE_CHECKING:
-    from docker import APIClient
-    from docker.types import CancellableStream
-    from requests import Response
-
+lazy from fleetwarden.adapters.substrates.docker.client.direct import DirectClient
+lazy from fleetwarden.adapters.substrates.docker.client.ssh import SshClient
 
 Json = dict[str, Any]
 READ_TIMEOUT_S = 8  # below the observer port's bound of 10 s
@@ -77,8 +80,6 @@ class Engine:
 
     def _send(self, client: APIClient, method: str, path: str, **options: Any) -> Response:
         """Repeat a request that Podman has rejected only because of a race of its own."""
-        from docker.errors import APIError
-
         for _ in range(RACE_REPEATS * self.is_podman):
             try:
                 return _request(client, method, path, **options)
@@ -236,8 +237,6 @@ class Engine:
     def credentials(self, image: str) -> dict[str, bytes]:
         """The header with the current `docker login` for an image's registry, if any.  Tokens expire: never keep it."""
         with self._client():
-            from docker import auth
-
             registry = auth.resolve_repository_name(image)[0]
             login = read_login(config_file(self._environment), self._environment, registry).fields
             return {"X-Registry-Auth": auth.encode_header(login)} if login else {}
@@ -251,8 +250,6 @@ class Engine:
     def pull(self, image: str, platform: str = "") -> Iterator[Json]:
         """Yield progress messages.  A failure may arrive as a message with the key `error`."""
         with self._client() as client:
-            from docker.utils import parse_repository_tag
-
             repository, tag = parse_repository_tag(image)
             query = {"fromImage": repository, "tag": tag or "latest", "platform": platform or None}
             options = {"params": query, "headers": self.credentials(image)}
@@ -268,8 +265,6 @@ class Engine:
         Podman has a whole journal of them, so its stream begins after the last one that was seen, or a day ago.
         """
         with self._client() as client:
-            from docker.types import CancellableStream
-
             since = (self._last_event_s or "24h") if self.is_podman else 1
             actions = [*actions, *(podman.OWN_EVENTS if self.is_podman else _NETWORK_AND_IMAGE_EVENTS)]
             types = ["container"] if self.is_podman else ["container", "network", "image"]
@@ -317,11 +312,6 @@ class Engine:
             client.close()
 
     def _connect(self) -> APIClient:
-        from docker.utils import version_lt
-
-        from fleetwarden.adapters.substrates.docker.client.direct import DirectClient
-        from fleetwarden.adapters.substrates.docker.client.ssh import SshClient
-
         if self.connection.problem:
             raise EngineError(self.connection.problem)
         client: APIClient
@@ -339,9 +329,6 @@ class Engine:
     @contextmanager
     def _client(self) -> Iterator[APIClient]:
         require_sdk()
-        from docker.errors import APIError, DockerException
-        from urllib3.exceptions import HTTPError
-
         try:
             client = self._connected = self._connected or self._connect()
             yield client
@@ -407,10 +394,7 @@ def _without_markup(text: str) -> str:
 
 
 def _request(client: APIClient, method: str, path: str, **options: Any) -> Response:
-    from docker.errors import create_api_error_from_http_exception
-    from requests import HTTPError
-
     response = client.request(method, f"{client.base_url}/v{client.api_version}{path}", **options)
     if not response.ok:
-        create_api_error_from_http_exception(HTTPError(response=response))
+        create_api_error_from_http_exception(StatusError(response=response))
     return response

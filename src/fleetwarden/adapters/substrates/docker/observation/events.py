@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Event, Lock, Thread
 from time import monotonic
-from typing import TYPE_CHECKING
 from zlib import crc32
 
 import structlog
+lazy from docker.types import CancellableStream
 
 from fleetwarden.adapters.substrates.docker.client.engine import STREAM_IDLE_S, Engine, EngineError, Json
 from fleetwarden.adapters.substrates.docker.labels import SWARM_SERVICE, specs_of
@@ -23,10 +23,6 @@ from fleetwarden.adapters.substrates.docker.workloads.inventory import Inventory
 from fleetwarden.adapters.substrates.docker.workloads.state import EndpointState
 from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.system import Clock
-
-if TYPE_CHECKING:
-    from docker.types import CancellableStream
-
 
 log = structlog.get_logger(__name__)
 RECONNECT_S = 1.0
