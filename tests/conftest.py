@@ -2,18 +2,16 @@
 
 import gc
 import os
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from fleetwarden.domain import wall_time
 from scripts.components import COMPONENTS, in_ci
-
-if TYPE_CHECKING:
-    from tests.postgresql import Cluster
+lazy from tests.postgresql import Cluster, cluster
 
 DEPTH = os.environ.get("FLEETWARDEN_TEST_DEPTH", "quick")
 
@@ -103,8 +101,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 @pytest.fixture(scope="session")
 def postgresql() -> Iterator[Cluster]:
     """A private PostgreSQL server, started once per worker; mark its tests `@pytest.mark.needs("postgresql")`."""
-    from tests.postgresql import cluster
-
     with cluster() as running:
         yield running
 
@@ -173,11 +169,22 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     file = terminalreporter.config.getoption("--failures", None)
     if file is None or hasattr(terminalreporter.config, "workerinput"):  # the controller has the workers' reports
         return
+    _list_slowest_files(terminalreporter)
     if earlier := file.read_text():
         terminalreporter.section("failed before these tests began (see above)", red=True)
         terminalreporter.write(earlier)
     reports = (*terminalreporter.stats.get("failed", []), *terminalreporter.stats.get("error", []))
     file.write_text(earlier + "".join(map(_failure_line, reports)))
+
+
+def _list_slowest_files(terminalreporter):
+    seconds = Counter()
+    for reports in terminalreporter.stats.values():
+        for report in (each for each in reports if isinstance(each, pytest.TestReport)):
+            seconds[report.nodeid.partition("::")[0]] += report.duration
+    terminalreporter.section("slowest files, with their set-up")
+    for file, total_s in seconds.most_common(12):
+        terminalreporter.write_line(f"{total_s:6.0f} s  {file}")
 
 
 def _failure_line(report):
