@@ -6,11 +6,12 @@ CONFIG ?= examples/01-quickstart
 PYTEST_WORKERS ?= 3
 ARGS ?=
 PARTS ?=
+SINCE ?= HEAD
 BIN := .venv/bin
 UV ?= uv
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-integration test-deep trial soak year lint format types contracts docs site dist bench bench-deps lock clean venv venv-dev
+.PHONY: help up down quick test test-integration test-deep trial soak year lint format types contracts docs site dist bench bench-deps lock clean venv venv-dev
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -20,6 +21,9 @@ up: venv ## run the quickstart fleet under a control plane, in the foreground (C
 
 down: venv ## end that control plane and the services that it started
 	@exec $(BIN)/fleetwarden down --services --config $(CONFIG)
+
+quick: venv-dev ## lint, types and the fast tests of what has changed (SINCE=main compares with another commit)
+	@env -u PYTHONDONTWRITEBYTECODE $(BIN)/python -P scripts/quick.py $(SINCE)
 
 test: venv-dev ## lint, types, contracts and the fast tests (ARGS="-k words" selects)
 	@PYTEST_WORKERS=$(PYTEST_WORKERS) scripts/test fast $(ARGS)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts import components, venv
+from scripts import components, quick, venv
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -85,3 +85,27 @@ def test_every_component_has_install_instructions() -> None:
         assert component.name == name
         assert all(package in component.how_to_get for package in component.packages)
         assert component.used_for
+
+
+@pytest.mark.parametrize(
+    ("changed", "selected"),
+    [
+        ("src/fleetwarden/domain/named.py", ["tests/domain/test_named.py"]),
+        ("src/fleetwarden/domain/imported.py", ["tests/web/test_pages.py"]),
+        ("src/fleetwarden/domain/deeper/unknown.py", ["tests/domain/test_named.py", "tests/domain/test_other.py"]),
+        ("src/fleetwarden/web/templates/page.html", ["tests/web/test_pages.py"]),
+        ("tests/domain/test_other.py", ["tests/domain/test_other.py"]),
+        ("docs/tutorial.md", ["tests/architecture/test_docs.py"]),
+        ("Makefile", []),
+    ],
+)
+def test_make_quick_selects_the_tests_that_mirror_a_file(tmp_path, changed, selected):
+    files = {
+        "domain/test_named.py": "",
+        "domain/test_other.py": "",
+        "web/test_pages.py": "from fleetwarden.domain import imported",
+    }
+    for name, text in files.items():
+        (file := tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+    assert quick.mirror_of(Path(changed), tmp_path) == list(map(Path, selected))
