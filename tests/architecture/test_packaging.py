@@ -32,7 +32,8 @@ def test_the_wheel_contains_every_package_file(tmp_path: Path) -> None:
         if path.is_file() and "__pycache__" not in path.parts and not path.name.startswith(".")
     }
     assert files - shipped == set()
-    assert "fleetwarden/data/how-to/why-is-it-waiting.md" in shipped
+    for page in ("how-to/why-is-it-waiting", "explanation/limits", "tutorial", "glossary"):
+        assert f"fleetwarden/data/{page}.md" in shipped
     assert any(name.endswith("licenses/LICENSE") for name in shipped)
 
 

@@ -17,6 +17,13 @@ def test_every_page_that_the_product_points_to_is_printed():
     assert CliRunner().invoke(application(), ["docs", "fleet.yml"]).output.startswith("# fleet.yml")
 
 
+def test_every_page_for_users_is_printed():
+    manual = Path(__file__).parents[3] / "docs"
+    pages = {page.stem for page in manual.rglob("*.md") if page.parent.name != "development"} - {"README"}
+    assert {Path(name).name for name in CliRunner().invoke(application(), ["docs"]).output.split()} == pages
+    assert CliRunner().invoke(application(), ["docs", "explanation/limits"]).output.startswith("# Limits")
+
+
 def test_an_unknown_page_names_the_known_ones():
     error = CliRunner().invoke(application(), ["docs", "../index"]).exception
     assert "fleet-yml" in error.hint

@@ -1,4 +1,4 @@
-"""`docs`: print a reference, a how-to guide or an entry of "Why is it waiting?" from the package."""
+"""`docs`: print a page of the manual or an entry of "Why is it waiting?" from the package."""
 
 from pathlib import Path
 from typing import Annotated
@@ -16,8 +16,10 @@ def docs(
     """Print a page of the manual, or the help that a message names, as Markdown."""
     package = Path(fleetwarden.__file__).parent
     manual = package / "data" if (package / "data/reference").is_dir() else package.parents[1] / "docs"
-    pages = {file.stem: file for file in sorted(manual.glob("reference/*.md"))}
-    pages |= {f"how-to/{file.stem}": file for file in sorted(manual.glob("how-to/*.md"))}
+    pages = {name: manual / f"{name}.md" for name in ("tutorial", "glossary")}
+    pages |= {file.stem: file for file in sorted(manual.glob("reference/*.md"))}
+    for folder in ("how-to", "explanation"):
+        pages |= {f"{folder}/{file.stem}": file for file in sorted(manual.glob(f"{folder}/*.md"))}
     names, name = [*pages, help_entries.PAGE], page.removesuffix(".md").replace(".", "-")
     if not page:
         typer.echo("\n".join(names))
