@@ -86,7 +86,9 @@ def shown_commands() -> Iterator[tuple[str, list[str]]]:
         text = page.read_text(encoding="utf-8")
         for match in shown.finditer(text):
             line = text.count("\n", 0, match.start()) + 1
-            yield f"{page.relative_to(ROOT)}:{line}", match.group(1).split()
+            is_fenced = text.count("```", 0, match.start()) % 2
+            if is_fenced or not match.group().startswith("fleetwarden"):  # a sentence may begin with the name
+                yield f"{page.relative_to(ROOT)}:{line}", match.group(1).split()
 
 
 def test_pages_show_only_commands_that_exist() -> None:

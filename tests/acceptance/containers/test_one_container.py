@@ -7,8 +7,10 @@ import subprocess
 import time
 from contextlib import ExitStack, closing
 from pathlib import Path
+from textwrap import dedent
 
 import pytest
+import yaml
 
 from tests.acceptance.cli.browser import PHONE, chromium_page
 from tests.acceptance.containers.base_images import build_root_file_system, load_base_images
@@ -17,11 +19,13 @@ from tests.histories.guarantees.soak.sites import NEEDS, REGISTRY, site_for
 from tests.histories.guarantees.story import COMPOSE
 from tests.histories.guarantees.year.releases import Release, releases_of
 from tests.histories.guarantees.year.stack import Client, Stack, add_layers
+from tests.manual_parts import Part
 from tests.ntfy import ntfy_server
 
 NEEDED = (*NEEDS[COMPOSE], "debootstrap", "ntfy", "chromium")
 pytestmark = [pytest.mark.deep, *map(pytest.mark.needs, NEEDED)]
-EDITS, START = code_blocks(ROOT / "README.md")[:2]
+README = Part("README.md#start-on-a-docker-host")
+OVERRIDE, START = dedent(README.read_text().split("\n\n")[2]), code_blocks(README)[1]
 WATCHTOWER = "com.centurylinklabs.watchtower."
 UPDATED = {f"{WATCHTOWER}enable": "true", "fleetwarden.rollout.jobs": "run"}
 LABELS = {
@@ -48,22 +52,17 @@ class Host:
         self.address = self.rig.docker("network", "inspect", "bridge", "-f", "{{(index .IPAM.Config 0).Subnet}}")
         self.url = f"https://{self.address.partition('.0/')[0]}.1:8800"
 
-    def check_out(self, projects):
-        """Copy the source, and edit compose.yml as the README says."""
+    def check_out(self, projects, *mounts):
+        """Copy the source, and write the README's compose.override.yml."""
         self.checkout.mkdir()
         for name in ("src", "deploy", "docs"):
             shutil.copytree(ROOT / name, self.checkout / name, ignore=shutil.ignore_patterns("__pycache__"))
         for name in ("compose.yml", ".dockerignore", "requirements.lock", "pyproject.toml", "README.md", "LICENSE"):
             shutil.copy(ROOT / name, self.checkout)
-        text, own = (self.checkout / "compose.yml").read_text(), {"/srv": projects, "ntfy.example": self.ntfy.address}
-        assert len(EDITS) <= 5
-        for line in EDITS:
-            edited = line.replace("https://host.example:8800", self.url)
-            for example, value in own.items():
-                edited = edited.replace(example, str(value))
-            text, count = re.subn(rf"(?m)^( +){line.partition(':')[0]}:.*", rf"\1{edited}", text)
-            assert count == 1, line
-        (self.checkout / "compose.yml").write_text(text)
+        text = OVERRIDE.replace("https://host.example:8800", self.url).replace("ntfy.example", self.ntfy.address)
+        override = yaml.safe_load(text.replace("/srv", str(projects)))
+        override["services"]["fleetwarden"]["volumes"] += mounts
+        (self.checkout / "compose.override.yml").write_text(yaml.safe_dump(override))
 
     def start(self):
         self.rig.shell(START, self.checkout, DOCKER_SOCKET=self.rig.address.removeprefix("unix://"))

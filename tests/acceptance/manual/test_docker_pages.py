@@ -123,9 +123,7 @@ def test_run_one_container(home, ntfy):  # noqa: F811
     with transcript("docs/how-to/run-one-container.md", shell, local) as page:
         labels = yaml.safe_load(page.block("labels:"))["labels"]
         home.run(notes=labels, wiki=labels)
-        host.check_out(home.folder.parent)
-        logins = {"services": {"fleetwarden": {"volumes": [f"{home.rig.client['DOCKER_CONFIG']}:/logins:ro"]}}}
-        (host.checkout / "compose.override.yml").write_text(json.dumps(logins))
+        host.check_out(home.folder.parent, f"{home.rig.client['DOCKER_CONFIG']}:/logins:ro")
         page.run()
 
 
