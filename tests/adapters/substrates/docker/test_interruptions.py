@@ -7,6 +7,7 @@ from itertools import cycle
 import pytest
 
 from fleetwarden.adapters.substrates.docker import stepper
+from fleetwarden.adapters.substrates.docker.observation.port_probes import PortProbes
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Presence
 from fleetwarden.domain.reconciliation.planner import PlannedAction, converge
@@ -54,6 +55,12 @@ def assert_intact(rig, count):
 
 
 @pytest.fixture
+def without_port_probes(monkeypatch):
+    """A probe runs in the background, so its writes would shift the numbers of the action's own."""
+    monkeypatch.setattr(PortProbes, "_probe", lambda *_, **__: {})
+
+
+@pytest.fixture
 def volumes(rig):
     compose(rig, "up", "--detach", "--wait")
     rig.docker("exec", "web-web-1", "touch", "/own/data")
@@ -61,7 +68,7 @@ def volumes(rig):
 
 
 @pytest.mark.deep
-def test_a_recreate(bench, rig, proxy, volumes):
+def test_a_recreate(bench, rig, proxy, volumes, without_port_probes):
     assert bench.act(Kind.DEPLOY, bench.service(rollout=NO_SNAPSHOT), version=NEXT_IMAGE).ok
     bench.close()
     writes = proxy.writes
@@ -75,7 +82,7 @@ def test_a_recreate(bench, rig, proxy, volumes):
 
 
 @pytest.mark.deep
-def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes):
+def test_the_revert_of_a_failed_recreate(bench, rig, proxy, volumes, without_port_probes):
     broken, service = rig.broken_image(), bench.service(rollout=NO_SNAPSHOT)
     assert not bench.act(Kind.DEPLOY, service, version=broken).ok
     bench.close()
