@@ -332,7 +332,8 @@ def _with_release(fault: Fault, situation: Situation) -> Fault:
     has_output_of_other_version = fault.output is not None and fault.output.version not in ("", version)
     if newly_blamed and has_output_of_other_version:
         fault = replace(fault, output=None)
-    application = situation.application or release.application or fault.application
+    # The members begin a fix one after another, so its id would divide their faults for a moment.
+    application = release.application or situation.application or fault.application
     return replace(
         fault, failed_version=version, release=release.action_seq, application=application, halted=release.halted
     )

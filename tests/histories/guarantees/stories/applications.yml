@@ -684,3 +684,16 @@
     - {at: 34, kind: invalid_entry, service: web, lasts_s: .inf}
     - {at: 400, kind: release, service: web, value: good}
     - {at: 490, kind: plane_outage, lasts_s: 100}
+8100041:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, released_by: follow}
+    - {name: web, replicas: 3, volume: true, needs: db, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, probed_by: '', released_by: follow, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 17, kind: failing_starts, service: db, lasts_s: 5, value: times_out}
+    - {at: 88, kind: plane_outage, lasts_s: 100}
+    - {at: 90, kind: release, service: web, value: quits}
+    - {at: 159, kind: freeze, lasts_s: .inf}
+    - {at: 400, kind: release, service: web, value: good}
