@@ -697,3 +697,22 @@
     - {at: 90, kind: release, service: web, value: quits}
     - {at: 159, kind: freeze, lasts_s: .inf}
     - {at: 400, kind: release, service: web, value: good}
+8100111:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, start_period_s: 150, restart_policy: false, released_by: follow, is_companion: true}
+    - {name: web, volume: true, needs: db, released_by: follow, rollout: [[jobs, run], [snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: web, released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, volume: true, needs: db, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 90, kind: release, service: web, value: migrates}
+    - {at: 114, kind: plane_outage, lasts_s: 100}
+    - {at: 120, kind: release, service: db, value: good}
+    - {at: 143, kind: vote, service: db, value: grant}
+    - {at: 286, kind: release, service: db, value: crash}
+    - {at: 303, kind: crash, service: db, value: 137}
+  restarts_per_hour: 3
+  needs_approval: [rollback]
+  loses_state_at: [11, 105]

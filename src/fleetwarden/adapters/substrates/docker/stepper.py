@@ -672,5 +672,6 @@ class _Steps:
                 self._endpoint.state.update(old.id, own_cause=ExitCause.INTERRUPTED)
             self.operation.output = output
             if halt is not None and not self._rollout.stopped:
-                note = Note.OLD_CONTAINER_KEPT if old.alive else Note.OLD_CONTAINER_RESTORED
+                has_kept_running = old.alive and not self._rollout.stopped_old  # an interrupted revert starts it too
+                note = Note.OLD_CONTAINER_KEPT if has_kept_running else Note.OLD_CONTAINER_RESTORED
                 self.operation.notes.append(note.of(replica=replica.name))
