@@ -177,7 +177,7 @@ def holds_up(
             reason = f"it depends on {name}, {reason}"
             return Block(cause=Cause.DEPENDENCY, reason=reason, service=service.name, kind=request.kind, ref=name)
     dependant = seen.get(service.name)
-    if request.kind != Kind.RESTART or dependant is None or dependant.existing < dependant.total:
+    if request.kind != Kind.RESTART or dependant is None or not _may_stop_running_replica(request, dependant):
         return None
     if dependant.follows_dependency:  # waiting cannot help it
         return None
@@ -192,6 +192,11 @@ def holds_up(
             cause=Cause.DEPENDENCY, reason=reason, service=service.name, kind=request.kind, until=until, ref=name
         )
     return None
+
+
+def _may_stop_running_replica(restart: ActionRequest, observed: ObservedService) -> bool:
+    """If one replica has exited, its own restart goes first, but the restart of the service also stops the others."""
+    return observed.existing >= observed.total or (observed.existing > 0 and "replica" not in restart.params)
 
 
 def may_be_collateral(service: Service, seen: Mapping[str, ObservedService]) -> bool:

@@ -716,3 +716,19 @@
   restarts_per_hour: 3
   needs_approval: [rollback]
   loses_state_at: [11, 105]
+8100115:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, probed_by: plane, start_period_s: 150, released_by: follow}
+    - {name: web, replicas: 2, needs: db, start_period_s: 150, restart_policy: false, released_by: follow, pause_s: 600, rollout: [[order, start-first], [jobs, run]]}
+    - {name: queue, needs: web, released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, needs: db, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 90, kind: release, service: web, value: quits}
+    - {at: 347, kind: crash, service: db}
+    - {at: 381, kind: stop, service: db, lasts_s: 30}
+    - {at: 398, kind: plane_outage, lasts_s: 5}
+    - {at: 400, kind: release, service: web, value: migrates}
+  restarts_per_hour: 3
+  needs_approval: [rollback]
