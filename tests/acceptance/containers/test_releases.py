@@ -3,6 +3,7 @@
 import json
 import signal
 import time
+from threading import Event
 
 import pytest
 
@@ -128,8 +129,11 @@ def test_a_plane_that_is_killed_at_any_write_of_a_deploy_finishes_it(world, rig,
             kills += 1
             plane, image, before = world.planes[-1], NEXT_IMAGE if kills % 2 else IMAGE, len(proxy.writes)
 
-            def kill(method, _path, plane=plane, at=before + kills):
+            killed = Event()
+
+            def kill(method, _path, plane=plane, at=before + kills, killed=killed):
                 if method != "GET" and len(proxy.writes) == at:
+                    killed.set()
                     plane.process.send_signal(signal.SIGKILL)
 
             def ended(plane=plane, count=kills):
@@ -138,8 +142,9 @@ def test_a_plane_that_is_killed_at_any_write_of_a_deploy_finishes_it(world, rig,
             proxy.fault = kill
             asked = propose(world, "deploy", "--version", image)
             eventually(lambda: _despite_a_kill(ended), asked)
-            if plane.process.poll() is not None:
-                proxy.fault, before = lambda *_: None, len(proxy.writes)
+            proxy.fault, before = lambda *_: None, len(proxy.writes)  # a port probe may still write
+            if killed.is_set():
+                plane.process.wait()
                 world.up()
                 returned = time.monotonic()
                 eventually(lambda: len(proxy.writes) > before or len(finished(world, "deploy_service")) == kills)  # noqa: B023
