@@ -106,3 +106,10 @@ def test_a_restore_checks_its_snapshot_before_the_others_begin():
 def test_a_member_restores_nothing_once_the_member_with_the_snapshot_has_gone_back_without_it():
     web = then(deployed(Phase.PASSED, snapshot="S1"), "1", Phase.PASSED, Origin.ROLLBACK)
     assert shop(web, FAILED, snapshot=True).returning_with("worker").stops_for_s == 0
+
+
+def test_after_a_halt_a_member_starts_again_after_its_dependency():
+    stopped, started = deploying(stage=Stage.RESUME, **STOPPED), deploying(stage=Stage.RESUME)
+    assert of_worker(stopped, stopped, snapshot=True).holds[Stage.RESUME].text == "waiting for web to start again"
+    assert Stage.RESUME not in of_worker(started, stopped, snapshot=True).holds
+    assert Stage.RESUME not in next_turn(shop(stopped, stopped, snapshot=True), "web", 0).holds

@@ -39,6 +39,7 @@ _ACTIVITIES = {
     Stage.JOBS: "run its jobs",
     Stage.REPLACE: "stop its new replica",
     Stage.UNDO: "restore its data",
+    Stage.RESUME: "start again",
 }
 _IN_TURN = (Stage.BACKUP, Stage.CHECK, Stage.COPY, Stage.JOBS, Stage.UNDO)  # one member at a time
 _D = DataState
@@ -266,7 +267,8 @@ class _Move(Record):
         if stage is Stage.RESUME and self._is_one_way and not restores:
             return False  # the other member goes on with its new replicas, and leaves the data as it is
         order = self.application.members
-        has_earlier_turn = its.stage == stage and stage in _IN_TURN and order.index(member) < order.index(self.member)
+        takes_turns = stage in _IN_TURN or (stage is Stage.RESUME and member.name in self.member.after)
+        has_earlier_turn = its.stage == stage and takes_turns and order.index(member) < order.index(self.member)
         return its.stage < stage or has_earlier_turn
 
 
