@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Mapping
-from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
@@ -32,11 +31,13 @@ def read_login(file: Path, environment: Mapping[str, str], registry: str) -> Sto
         return StoredLogin({}, f"{file} is a folder, as after mounting a file that did not exist")
     except OSError:
         return StoredLogin({})
-    if find_spec("docker") is None:
+    try:
+        load_config = auth.load_config  # the first use imports the SDK
+    except ImportError:
         return StoredLogin({}, f"install fleetwarden with its docker extra to read {file}")
     in_file: dict[str, str] = {}
     try:
-        config = auth.load_config(str(file), credstore_env=dict(environment))
+        config = load_config(str(file), credstore_env=dict(environment))
         in_file = auth.AuthConfig({"auths": config.auths}).resolve_authconfig(registry) or {}
         return StoredLogin(config.resolve_authconfig(registry) or {})
     except Exception as error:  # noqa: BLE001 - the SDK raises many kinds for a broken file or helper
