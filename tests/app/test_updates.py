@@ -615,7 +615,7 @@ def test_an_image_change_needs_a_verified_release_is_recorded_first_and_ends_at_
 
     fleet.start()
     changes = [ImageChange("remove", fail, removes=True)]
-    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(changes))
+    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda *_: iter(changes))
     assert cleanup.run() == 0
     fleet.push("2")
     fleet.run(24)
@@ -630,7 +630,7 @@ def test_a_tag_moves_as_soon_as_its_update_is_ready_and_an_image_is_removed_afte
     done = []
     changes = [ImageChange(name, partial(done.append, name), removes=name == "remove") for name in ("tag", "remove")]
     fleet.start()
-    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(changes))
+    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda *_: iter(changes))
     fleet.push("2")
     for _ in range(24):
         fleet.run(2)
@@ -642,7 +642,7 @@ def test_a_kept_image_is_removed_on_record_and_not_in_a_freeze(fleet):
     done = []
     fleet.start()
     expired = [ImageChange("remove", partial(done.append, "removed"))]
-    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda _: iter(()), lambda _: iter(expired))
+    cleanup = ImageCleanup(fleet.plane.store, fleet.plane.configuration, lambda *_: iter(()), lambda _: iter(expired))
     fleet.plane.administration.freeze(ADMIN, reason="", for_s=30)
     cleanup.run()
     assert done == []

@@ -244,9 +244,18 @@ def record(folder, port):
                 shutil.copyfile(file, folder / file)
 
 
+def in_todays_form(recorded, where):
+    """Apply the changelog's upgrade step: a next step has a `verb` in place of its `action`."""
+    if not (where.endswith("next_steps") and "action" in recorded):
+        return recorded
+    step = dict(recorded)
+    verb = {"approve": "grant"}[step.pop("action")]
+    return {"verb": verb} | step
+
+
 def losses(was, now, where):
     if isinstance(was, dict) and isinstance(now, dict):
-        for key, value in was.items():
+        for key, value in in_todays_form(was, where).items():
             yield from losses(value, now[key], f"{where} {key}") if key in now else [f"{where} {key}: gone"]
     elif isinstance(was, list) and isinstance(now, list):
         for item in was:

@@ -330,7 +330,7 @@ def granted_work_is_done_once(facts: Facts) -> Iterator[str]:
 
 def each_restart_is_watched_once(facts: Facts) -> Iterator[str]:
     steps = [item["payload"] for item in facts.tables["work_items"] if item["kind"] == "deploy_watch"]
-    watches = Counter(action for action, _ in {(step["action"], step["watch"]) for step in steps})
+    watches = Counter(action for action, _ in {(step["action"], step["watch"]) for step in steps if "watch" in step})
     for record in facts.tables["outbox"]:
         grew = record["request"]["source"] == "autoscaler" and record["request"].get("direction") == "up"
         watched = record["kind"] in ("start_service", "restart_service", *ROLLOUTS) or grew
