@@ -166,6 +166,24 @@ def test_the_last_pass_sees_changes_that_keep_the_size_and_the_time(copier, on_t
     copier.succeed("check_restore")
 
 
+@pytest.mark.parametrize("size_mb", [25, 40, 60])
+@pytest.mark.parametrize("is_sparse", [False, True])
+def test_the_last_pass_patches_a_large_file_that_has_shrunk_or_grown(copier, size_mb, is_sparse):
+    random, file = Random(size_mb), copier.data / "table"
+    file.write_bytes(b"" if is_sparse else random.randbytes(40 * MB))
+    os.truncate(file, 40 * MB)
+    copier.succeed("stage")
+    os.truncate(file, size_mb * MB)
+    with file.open("r+b") as table:
+        for _ in range(200):
+            os.pwrite(table.fileno(), random.randbytes(100), random.randrange(size_mb * MB))
+    before = file.read_bytes()
+    copier.succeed("copy")
+    file.write_text("migrated")
+    copier.succeed("restore")  # which verifies the checksum
+    assert file.read_bytes() == before
+
+
 def test_a_second_copy_and_a_set_aside_one_store_only_the_files_that_differ(copier):
     copier.write({"large": 3 * MB, "rows": "1"})
     copier.take_snapshot("earlier")

@@ -13,9 +13,13 @@ import stat
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
+from itertools import batched
 from typing import NamedTuple
+lazy from concurrent.futures import ThreadPoolExecutor
 
 CHUNK = 65_536
+_PART_CHUNKS, _THREADS_MAX = 128, 4  # a thread patches this many chunks of a large file at a time
 _ZEROS = bytes(CHUNK)
 _FICLONE = 0x40049409
 _READ = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
@@ -157,19 +161,19 @@ def can_write_back(probe: Entry, wanted: Access) -> bool:
     if not stat.S_ISDIR(wanted.mode):
         permissions = 0o644 if stat.S_ISLNK(wanted.mode) else stat.S_IMODE(wanted.mode)
         wanted = wanted._replace(mode=stat.S_IFREG | permissions)
-    partial = probe._replace(name=f"{probe.name}-partial")
+    unfinished = probe._replace(name=f"{probe.name}-partial")
     try:
-        remove(partial)
+        remove(unfinished)
         remove(probe)
-        make(partial, wanted.mode)
-        _set_metadata(partial, wanted, {}, (0, _PROBE_NS))
-        probe.replace_with(partial)
+        make(unfinished, wanted.mode)
+        _set_metadata(unfinished, wanted, {}, (0, _PROBE_NS))
+        probe.replace_with(unfinished)
         with probe.opened(os.O_RDWR if stat.S_ISREG(wanted.mode) else _READ) as descriptor:
             status = os.fstat(descriptor)
     except OSError:
         return False
     finally:
-        for entry in (partial, probe):
+        for entry in (unfinished, probe):
             with suppress(OSError):
                 remove(entry)
     return (access(status), status.st_mtime_ns) == (wanted, _PROBE_NS)
@@ -283,26 +287,41 @@ def _write(descriptor: int, chunk: bytes, offset: int) -> None:
         chunk, offset = chunk[written:], offset + written
 
 
-def patch(source: Entry, status: os.stat_result, target: Entry) -> int:
-    """Overwrite the chunks of a file that differ from its source, and return by how much its checksum has changed."""
-    change = 0
+def patch(source: Entry, status: os.stat_result, target: Entry, *, in_order: bool = False) -> int:
+    """Overwrite the chunks of a file that differ from its source, and return by how much its checksum has changed.
+
+    The service is down meanwhile, so threads share a large file, unless its chunks have to be written `in_order`.
+    """
     with source.opened() as reading, target.opened(os.O_RDWR) as writing:
-        for offset in _offsets(reading, writing):
-            length = max(0, min(CHUNK, status.st_size - offset))
-            new, old = os.pread(reading, length, offset).ljust(length, b"\0"), os.pread(writing, CHUNK, offset)
-            if new != old:
-                change += _weight(new, offset) - _weight(old, offset)
-                if new != old.ljust(length, b"\0"):
-                    _write(writing, new, offset)
+        patch_part, offsets = partial(_patch_chunks, reading, writing, status.st_size), _offsets(reading, writing)
+        if in_order or status.st_size <= _PART_CHUNKS * CHUNK:
+            change = patch_part(offsets)
+        else:
+            threads = min(os.process_cpu_count() or 1, _THREADS_MAX)
+            with ThreadPoolExecutor(threads) as pool:
+                parts = batched(offsets, _PART_CHUNKS, strict=False)
+                change = sum(pool.map(patch_part, parts, buffersize=2 * threads))
         os.ftruncate(writing, status.st_size)
     apply_metadata(source, status, target)
+    return change
+
+
+def _patch_chunks(reading: int, writing: int, size: int, offsets: Iterable[int]) -> int:
+    change = 0
+    for offset in offsets:
+        length = max(0, min(CHUNK, size - offset))
+        new, old = os.pread(reading, length, offset).ljust(length, b"\0"), os.pread(writing, CHUNK, offset)
+        if new != old:
+            change += _weight(new, offset) - _weight(old, offset)
+            if new != old.ljust(length, b"\0"):
+                _write(writing, new, offset)
     return change
 
 
 def overwrite(source: Entry, status: os.stat_result, target: Entry) -> None:
     """Make an existing file equal to its source. It keeps its inode, and so its mounts and the host's own ACLs."""
     if not (_is_sparse(status) or _is_sparse(os.lstat(target.path))):
-        patch(source, status, target)
+        patch(source, status, target, in_order=True)  # an interrupted restore must leave no hole
         return
     with source.opened() as reading, target.opened(os.O_RDWR) as writing:
         os.ftruncate(writing, 0)  # a patch would neither open nor fill holes
