@@ -205,6 +205,8 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
             return False
         case Verb.CLEAR_BREAKER:
             return bool(group.storms)
+        case _ if step.ref == DOES_NOT_FIT and incident.relapsed:  # an update would forestall the new outage's page
+            return False
         case _:  # a crash loop serves for moments, which is no news
             return not (step.ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT))
 
