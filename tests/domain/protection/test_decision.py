@@ -70,6 +70,25 @@ def test_a_writable_mount_is_copied_whatever_its_path(given):
     assert record_of(container("web", given)).paths == (given.partition(":")[2],)
 
 
+@pytest.mark.parametrize(
+    ("variable", "asks"),
+    [
+        ("DB_HOST=/var/run/postgresql", True),
+        ("WORDPRESS_DB_HOST=localhost:/run/mysqld/mysqld.sock", True),
+        ("DB_SOCKET=/run/mysqld/mysqld.sock", True),
+        ("DATABASE_URL=postgres:///shop?host=/run/postgresql", True),
+        ("DSN=shop@unix(/run/mysqld/mysqld.sock)/shop", True),
+        ("REDIS_SOCKET=/tmp/redis.sock", False),  # in the container itself
+        ("DOCKER_HOST=/run/postgresql", False),
+    ],
+)
+def test_a_server_behind_a_mounted_socket_has_no_copy(variable, asks):
+    name, _, value = variable.partition("=")
+    found = names.indirect_addresses({name: value}, ["/run/postgresql", "/var/run/mysqld/mysqld.sock"])
+    causes = [each.why for each in record_of(container("web", indirect_addresses=found)).places]
+    assert causes == [Cause.ELSEWHERE] * asks
+
+
 def test_a_service_that_only_the_examination_can_show_to_be_a_server_is_foreseen_to_stop():
     web, cron = container("web", needs=["store"]), container("cron", image="web", needs=["store"])
     unknown = container("store", "rows:/data", image="acme")

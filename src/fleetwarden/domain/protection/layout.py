@@ -67,7 +67,7 @@ class Workload(Record):
     reach: Reach = Reach.NOWHERE
     words: frozenset[str] = frozenset()  # see `names.words_in`
     database_hosts: tuple[str, ...] = ()  # see `names`, also for the next
-    address_files: tuple[str, ...] = ()
+    indirect_addresses: tuple[str, ...] = ()
     in_host_network: bool = False
     joins: frozenset[str] = frozenset()  # the ids or names of the containers whose namespaces it shares
     is_removed_at_stop: bool = False

@@ -38,6 +38,8 @@ _DATABASE_WORD = rf"(^|[_.])(db|database|datasource|sql|postgresdb|{_SERVER_KIND
 _QUALIFIER = r"[_.]+(connection|server|url|primary|master|read|write|node|port|tcp|\d+)"
 _HOST_VARIABLE = re.compile(rf"(?i){_DATABASE_WORD}({_QUALIFIER})*[_.]*(hosts?|hostname|server|addr|address)$")
 _FILE_VARIABLE = re.compile(rf"(?i){_DATABASE_WORD}_*(host|hostname|ur[il]|dsn)_file$")
+_SOCKET_VARIABLE = re.compile(rf"(?i){_DATABASE_WORD}_*(unix_)?socket(_path)?$")
+_SOCKET_IN_URL = re.compile(rf"(?i)(?:\b(?:{_SCHEMES})[\w+]*://\S*[?&](?:host|(?:unix_)?socket)=|@unix\()(/[^\s&)]+)")
 _PLAIN_HOST = re.compile(rf"(?:\w+://(?:\S*@)?)?({_HOST})(?::\d+)?/?")
 LOCAL_HOSTS = frozenset({"localhost", "127.0.0.1", "0.0.0.0"})  # noqa: S104 - nothing is bound
 
@@ -90,6 +92,27 @@ def _hosts(name: str, value: str) -> Iterator[str]:
         yield plain[1]
 
 
-def address_files(variables: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the variables that name a file with a database's address."""
-    return tuple(name for name, value in variables.items() if value and _FILE_VARIABLE.search(name))
+def indirect_addresses(variables: Mapping[str, str], mounted: Iterable[str]) -> tuple[str, ...]:
+    """Return the variables that lead to a database server without naming its host.
+
+    Such a variable names a file with the address, or a Unix socket below one of the `mounted` paths. Any other socket
+    belongs to a server in the container itself.
+    """
+    prefixes = tuple(map(_normalised, mounted))
+
+    def is_indirect(name: str, value: str) -> bool:
+        is_mounted = any(_normalised(path).startswith(prefixes) for path in _sockets(name, value))
+        return is_mounted or bool(value and _FILE_VARIABLE.search(name))
+
+    return tuple(name for name, value in variables.items() if is_indirect(name, value[:2000]))
+
+
+def _sockets(name: str, value: str) -> list[str]:
+    is_address = _HOST_VARIABLE.search(name) or _SOCKET_VARIABLE.search(name)
+    path = value.removeprefix("localhost:")  # as WordPress and Nextcloud write it
+    return [path] if is_address and path.startswith("/") else _SOCKET_IN_URL.findall(value)
+
+
+def _normalised(path: str) -> str:
+    """Return the path with a final slash, and with /run for /var/run, which is a link in almost every image."""
+    return re.sub(r"^/var/run/", "/run/", f"{path.rstrip('/')}/")

@@ -107,7 +107,8 @@ class Servers:
                 if self._reaches_host(user, name) and not (is_known or is_own_port):
                     yield self._uncopied(server_name(name), Cause.ELSEWHERE)
             if not self._servers:
-                yield from (self._uncopied(server_name(f"in {each}"), Cause.ELSEWHERE) for each in user.address_files)
+                for variable in user.indirect_addresses:
+                    yield self._uncopied(server_name(f"in {variable}"), Cause.ELSEWHERE)
         is_configured = any(not self._host.resolved(name, user) for user in self._users for name in user.database_hosts)
         for user in () if is_configured else self._users:  # the address of a named host would only ask again
             for address in self._examination(user).servers:

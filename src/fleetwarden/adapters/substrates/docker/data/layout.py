@@ -70,6 +70,7 @@ def workload_of(container: Container) -> Workload:
     networks: Json = body["NetworkSettings"]["Networks"] or {}
     aliases = {name for each in networks.values() for name in each.get("Aliases") or ()}
     mounts = (each for each in writable_mounts(container) if each.holds_data)
+    mounted = [each["Destination"] for each in body.get("Mounts") or ()]
     exposed = (name.partition("/")[0] for name in body["Config"].get("ExposedPorts") or ())
     return Workload(
         id=container.id,
@@ -89,7 +90,7 @@ def workload_of(container: Container) -> Workload:
         reach=_reach(body["HostConfig"]),
         words=names.words_in(container.env, body["Config"].get("Cmd") or ()),
         database_hosts=names.database_hosts(container.env),
-        address_files=names.address_files(container.env),
+        indirect_addresses=names.indirect_addresses(container.env, mounted),
         in_host_network=body["HostConfig"].get("NetworkMode") == "host",
         joins=frozenset(container.namespaces.values()),
         is_removed_at_stop=container.auto_remove,
@@ -121,5 +122,7 @@ def workload_of_template(name: str, template: Json) -> Workload:
         image=container.get("Image", ""),
         mounts=tuple(mounts),
         database_hosts=names.database_hosts(variables),
-        address_files=names.address_files(variables),
+        indirect_addresses=names.indirect_addresses(
+            variables, [each["Target"] for each in container.get("Mounts") or ()]
+        ),
     )
