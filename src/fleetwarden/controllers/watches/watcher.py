@@ -438,11 +438,11 @@ class _Batch:
         earliest_end = self._now + PROBES_AFTER_ROLLOUT * watch.poll
         if watch.deadline >= earliest_end:
             return watch
+        if interrupted and watch.changes_version:  # so that the next action's watch can take over the release
+            return msgspec.structs.replace(watch, deadline=earliest_end)
         undecided = self._now >= watch.deadline and not (watch.healthy and watch.serves)
         if _progressing(service, self._seen.get(watch.service), undecided=undecided):
             return self._extended(watch, earliest_end)
-        if interrupted and watch.changes_version:  # so that the next action's watch can take over the release
-            return msgspec.structs.replace(watch, deadline=earliest_end)
         return watch
 
     def _with_dependencies(self, watch: DeployWatch, service: Service | None) -> tuple[DeployWatch, str]:
@@ -518,6 +518,9 @@ class _Batch:
         degraded = probe.sight in (Sight.DEGRADED, Sight.EARLY)
         if not (degraded or probe.sight is Sight.DOWN):
             return False
+        observed = self._seen.get(watch.service)
+        if observed is not None and any(each.quiet_until for each in observed.instances):
+            return True  # it is stopped for a snapshot, which may be that of another service
         outbox = self._tx.outbox
         record = outbox.rollout_of(watch.service) or outbox.open_of(watch.service)
         if record is None:
