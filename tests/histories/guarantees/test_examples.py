@@ -723,8 +723,10 @@ def test_one_approval_takes_back_every_member_after_a_job():
             job=True,
         )
     )
-    assert (result.builds, result.actions.count("rollback"), len(result.pages)) == ([1], 2, 1)
-    assert "approvals grant A-1" in result.pages[0]
+    assert (result.builds, result.actions.count("rollback")) == ([1], 2)
+    assert {(page.partition(",")[0], "approvals grant A-1" in page) for page in result.pages} == {
+        ("web 2.0 failed", True)
+    }
     assert not any("A-2" in each["text"] for each in result.messages)
 
 
@@ -808,7 +810,7 @@ def test_a_member_that_went_first_and_serves_is_not_taken_back_unasked():
     crashes = [(at, "crash", "queue", 0, 1) for at in (90, 130)]
     result = outcome(application((3, "release", "web", 0, "good"), *crashes))
     assert result.actions.count("rollback") == 1
-    assert any("web is to go back with its application" in page for page in result.pages)
+    assert any("web is to go back with its application" in each["text"] for each in result.messages)
 
 
 @pytest.mark.parametrize("at", range(20, 90, 10))
@@ -929,7 +931,9 @@ def test_the_snapshot_of_the_stable_revision_is_restored_after_a_failed_fix(by_h
     events = (3, "release", "web", 0, "late"), (400, "release", "web", 0, "late" if by_hand else "crash")
     events += ((800, "vote", "web", 0, "reject"), (820, "rollback", "web")) * by_hand
     events += (900, "vote", "web", 0, "grant"), (901, "vote", "queue", 0, "grant")
-    with SimulatedWorld(story := application(*events, snapshot=True)) as world:
+    story = application(*events, snapshot=True)
+    story = replace(story, shapes=(replace(DB, is_companion=True), *story.shapes[1:]))
+    with SimulatedWorld(story) as world:
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
         builds = [run.build.number for name in ("web", "queue") for run in world.runs(name)]
@@ -941,8 +945,8 @@ def test_the_snapshot_of_the_stable_revision_is_restored_after_a_failed_fix(by_h
 @pytest.mark.parametrize("member", ["web", "queue"])
 @pytest.mark.parametrize(("build", "granted"), [("good", "queue web queue"), ("late", "web"), ("late", "queue web")])
 def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(member, build, granted):
-    gap_s = 40 if build == "good" else 200  # the others follow a healthy member only within its watch
-    votes = ((300 + gap_s * number, "vote", name, 0, "grant") for number, name in enumerate(granted.split()))
+    times = (300, 340, 450) if build == "good" else (300, 500)  # the others follow a healthy member within its watch
+    votes = ((at, "vote", name, 0, "grant") for at, name in zip(times, granted.split(), strict=False))
     story = application((3, "release", "web", 0, build), (200, "rollback", member), *votes, snapshot=True)
     with SimulatedWorld(story) as world:
         history = History(story, world.start())
@@ -952,6 +956,7 @@ def test_the_rollback_of_any_member_takes_back_all_and_the_data_if_they_fail(mem
         assert sum("snapshot" in each["params"] for each in rollbacks) == (build == "late")
         assert [run.build.number for name in ("web", "queue") for run in world.runs(name)] == [1, 1]
         assert world.get("/approvals?state=pending")["items"] == [], history.oracle.trace()
+        assert "has no ready replica" not in str(world.messages), history.oracle.trace()
         assert ("if that passes first" in str(world.get("/approvals")["items"])) == (build == "good")
         assert build == "good" or "its data stays as the release left it" not in str(world.get("/approvals")["items"])
 
@@ -973,7 +978,12 @@ def test_an_approved_restore_takes_back_a_member_whose_fix_is_waiting(member):
         world.wait(100)
         with patch.object(stepper.Backups, "risk", return_value="it has a risk"):
             world.begin(Event(0, "release", "web"), Build(3))
-            world.wait(150)
+            world.wait(90)
+            [fix] = (
+                each for each in world.get("/approvals?state=pending")["items"] if each["kind"] == "deploy_service"
+            )
+            assert world.command("approvals", "grant", fix["id"])[0] == 0
+            world.wait(60)
             assert len(world.get("/actions?kind=deploy_service&state=running")["items"]) == 2
             assert not member or world.command("rollback", member, "--reason", "a story")[0] == 0
             assert world.command("approvals", "grant", world.get("/approvals?state=pending")["items"][0]["id"])[0] == 0
@@ -1096,17 +1106,17 @@ def test_a_snapshot_undoes_a_job_only_if_that_mounts_it_and_no_dependency_has_da
     story = application((3, "release", "web", 0, "crash"), job=True, snapshot=True)
     shapes = (replace(each, needs=needs, replicas=1 + (each.name == "web")) for each in story.shapes[1:])
     shapes, elsewhere = (replace(each, volume=mounts or not each.job) for each in shapes), bool(needs or not mounts)
-    with SimulatedWorld(story := replace(story, shapes=(DB, *shapes))) as world:
+    with SimulatedWorld(story := replace(story, shapes=(*[DB] * bool(needs), *shapes))) as world:
         history = History(story, world.start())
         assert history.play() == [], history.oracle.trace()
-        assert any("data outside the snapshot" in each["text"] for _, each in world.messages) == elsewhere
+        assert any("had no copy" in each["text"] for _, each in world.messages) == elsewhere, history.oracle.trace()
         assert len(world.get("/incidents?state=open")["items"]) == elsewhere, history.oracle.trace()
         assert not any("data stays as the release left it" in each["text"] for _, each in world.messages)
 
 
 @pytest.mark.parametrize(
     ("variable", "covered"),
-    [("DATABASE_URL=/data/app.db", True), ("DATABASE_URL_FILE=/run/secrets/db", False), ("DB_HOST=/run/pg", False)],
+    [("DATABASE_URL=/data/app.db", True), ("DATABASE_URL_FILE=/run/secrets/db", False), ("DB_HOST=/data/pg", False)],
 )
 def test_a_snapshot_does_not_cover_a_database_server_that_is_named_by_a_file(variable, covered):
     story = application((3, "release", "web", 0, "crash"), job=True, snapshot=True)

@@ -1,5 +1,6 @@
 """Group faults by root cause. Groups only grow or merge, except that a failed release leaves unrelated failures."""
 
+import math
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 
@@ -51,10 +52,14 @@ def roots(faults: Sequence[Fault]) -> list[Fault]:
     return [fault for fault in independent if not fault.application or representatives[fault.application] is fault]
 
 
-def _need_for_person(fault: Fault) -> tuple[bool, ...]:
-    """Return a sort key for how much a fault needs a person. A higher key means a greater need."""
+def _need_for_person(fault: Fault) -> tuple[float, ...]:
+    """Return a sort key for how much a fault needs a person. A higher key means a greater need.
+
+    Among equals, the member whose release failed first ranks highest, so that crash loops do not change the cause.
+    """
     awaits_decision, has_steps, is_down = bool(decision_key(fault.steps)), bool(fault.steps), not fault.ready
-    return awaits_decision, fault.handler is Handler.PERSON, has_steps, is_down
+    failed_at = fault.since if fault.has_failed_release else math.inf
+    return awaits_decision, fault.handler is Handler.PERSON, has_steps, -failed_at, is_down
 
 
 class _Sets:
