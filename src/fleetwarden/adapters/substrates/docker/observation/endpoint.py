@@ -99,6 +99,7 @@ class Endpoint:
         self.removed: dict[str, list[Container]] = {}  # by selector: those of a scale-down that still exist
         self.kept_images = KeptImages(engine, self.state, clock, self.events.tag_epoch)
         self.listed: Sequence[Listed] = ()
+        self._by_project: Mapping[str, Sequence[Listed]] = {}  # `listed`, by Compose project
         self._jobs: Collection[DockerSpec] = ()
         self.healers: Sequence[Container] = ()
         self.last: dict[str, Sequence[Replica]] = {}
@@ -126,7 +127,7 @@ class Endpoint:
         """
         acting, remembered = self.in_action(), self.state.container_ids()
         self.listed = listed = self._list(selectors, acting, observing=observing)
-        self._jobs = jobs_among(listed)
+        self._by_project, self._jobs = _by_project(listed), jobs_among(listed)
         self._forget(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
         groups: dict[str, list[Container]] = {selector: [] for selector in selectors}
@@ -431,10 +432,11 @@ class Endpoint:
         return bool(started or failed) and not awaited and now - changed_at > COMPOSE_STEP
 
     def _project_of(self, container: Container) -> Iterator[Container]:
-        key = f"{labels.COMPOSE}project"
-        project = container.labels.get(key)
-        others = (entry for entry in self.listed if project and (entry.labels or {}).get(key) == project)
-        return filter(None, map(self.inventory.details, others))
+        return filter(None, map(self.inventory.details, self._listed_beside(container)))
+
+    def _listed_beside(self, container: Container) -> Sequence[Listed]:
+        """Return the entries of the container's Compose project."""
+        return self._by_project.get(container.labels.get(f"{labels.COMPOSE}project", ""), ())
 
     def may_pass_for_a_job(self, container: Container) -> bool:
         """Whether an early exit would be taken for the end of a job, although nothing declares it as one."""
@@ -444,12 +446,11 @@ class Endpoint:
 
     def project_of(self, container: Container) -> dict[str, list[Container]]:
         """The containers of its Compose project, by service."""
-        project, found = container.labels.get(f"{labels.COMPOSE}project"), defaultdict[str, list[Container]](list)
-        for entry in self.listed if project else ():
-            if (entry.labels or {}).get(f"{labels.COMPOSE}project") == project:
-                spec = labels.specs_of(entry.name, entry.labels or {})[-1]
-                if spec.service and (details := self.inventory.details(entry)):
-                    found[spec.service].append(details)
+        found = defaultdict[str, list[Container]](list)
+        for entry in self._listed_beside(container):
+            spec = labels.specs_of(entry.name, entry.labels or {})[-1]
+            if spec.service and (details := self.inventory.details(entry)):
+                found[spec.service].append(details)
         return dict(found)
 
     def containers_of(self, spec: DockerSpec) -> list[Container]:
@@ -457,3 +458,11 @@ class Endpoint:
         named = (entry for entry in self.listed if (entry.labels or {}).get(service) == spec.service)
         entries = (entry for entry in named if spec in labels.specs_of(entry.name, entry.labels or {}))
         return list(filter(None, map(self.inventory.details, entries)))
+
+
+def _by_project(listed: Sequence[Listed]) -> dict[str, list[Listed]]:
+    found: dict[str, list[Listed]] = {}
+    for entry in listed:
+        if project := (entry.labels or {}).get(f"{labels.COMPOSE}project"):
+            found.setdefault(project, []).append(entry)
+    return found
