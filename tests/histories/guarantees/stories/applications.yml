@@ -732,3 +732,15 @@
     - {at: 400, kind: release, service: web, value: migrates}
   restarts_per_hour: 3
   needs_approval: [rollback]
+8200035:
+  platform: swarm
+  shapes:
+    - {name: db, volume: true, released_by: follow}
+    - {name: web, needs: db, released_by: follow}
+    - {name: queue, needs: db, probed_by: '', released_by: follow, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: migrates}
+    - {at: 71, kind: no_capacity, service: web, lasts_s: 150}
+    - {at: 90, kind: release, service: web, value: late}
+  loses_state_at: [11, 61]

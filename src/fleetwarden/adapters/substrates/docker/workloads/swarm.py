@@ -161,7 +161,8 @@ class SwarmService:
     def exits(self, name: str) -> list[Json]:
         """The replica's tasks of its current template that ended unasked, newest first. A job is meant to complete."""
         tasks, states = self.slots[name], FAILED if self.runs_once or self._is_periodic else (*FAILED, "complete")
-        return [past for past in tasks if past["Status"]["State"] in states and past["Spec"] == tasks[0]["Spec"]]
+        ended = (past for past in tasks if past["Status"]["State"] in states and not _was_evicted(past))
+        return [past for past in ended if past["Spec"] == tasks[0]["Spec"]]
 
     @property
     def reverted(self) -> bool:
@@ -368,6 +369,11 @@ def _has_crashed(task: Json) -> bool:
     """One that was stopped as unhealthy has a health check from its image."""
     error = task["Status"].get("Err", "")
     return "non-zero exit" in error and "unhealthy" not in error
+
+
+def _was_evicted(task: Json) -> bool:
+    """Whether Swarm has removed the task because its node has changed. That is no failure of the task."""
+    return "no longer meets constraints" in task["Status"].get("Err", "")
 
 
 def _not_pulled(task: Json) -> str:
