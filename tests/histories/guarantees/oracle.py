@@ -190,6 +190,7 @@ class Oracle:
             self._outages.pop(shape.name, None)
             return
         outage = self._outages.setdefault(shape.name, Outage(now, now + PAGE_S))
+        outage.due = max(outage.due, self.world.killed_at + PAGE_S)  # as after any other outage of the plane
         if runs and shape.probed_by and (not outage.started or now <= outage.since + self.story.observation_s):
             newest = max(run.started_at for run in runs)
             known = (run for _, each in self._states[shape.name] for run in each if run.started_at == newest)
@@ -586,7 +587,8 @@ class Oracle:
             seen_ready = any(
                 run.ready and run.started_at == stop.started_at for run in self._runs_at(shape, stop.at - 1)
             )
-            protected = protected and not (seen_ready and {each["kind"] for each in recent} == {"deploy_service"})
+            is_deploy = {each["kind"] for each in recent} == {"deploy_service"}
+            protected = protected and not (is_deploy and (seen_ready or self._was_put_back(stop)))
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
             repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
@@ -595,6 +597,12 @@ class Oracle:
             blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
+
+    def _was_put_back(self, stop):
+        """Whether the stopped build had been ready, and has not been since another build ran on its data."""
+        runs = [run for each in self._runs_between(stop.service, 0, stop.started_at) for run in each]
+        ready = [place for place, run in enumerate(runs) if run.ready and run.build == stop.build]
+        return bool(ready) and any(run.build != stop.build for run in runs[ready[-1] :])
 
     def _had_chosen_build(self, name, at):
         """Whether by then a person had chosen a build of its application, or had accepted that one's data."""

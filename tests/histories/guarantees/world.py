@@ -47,6 +47,7 @@ class World(Protocol):
     """It begins with every service ready on `Build()` and seen by the plane. Times are seconds since the epoch."""
 
     slack_s: float  # how late its own measurements can be
+    killed_at: float  # when a plane was last killed and replaced at once, or 0
     messages: list[tuple[float, dict]]  # as a webhook for every notice receives them
     interruptions: list[Interruption]
     requests: dict[str, list[tuple[float, int]]]  # times and statuses; only with monitoring or a shape that listens

@@ -85,6 +85,7 @@ class SimulatedWorld(ExitStack):
     """From the first event on, each write to the engine has two edges. At those in `kills_at`, the plane is killed."""
 
     slack_s = 2 * BUSY_STEP_S
+    killed_at = 0
 
     def __init__(self, story):
         super().__init__()
@@ -258,6 +259,7 @@ class SimulatedWorld(ExitStack):
         for file in self.folder.glob("docker/*.json") if self.story.loses_state_at else ():
             file.unlink()
         self._writable = self.managed.powered = True
+        self.killed_at = self.now()
         self._start_plane()
 
     def _run_due_passes(self, *, periodic):

@@ -29,6 +29,7 @@ POLL_S, PUSH_S, PATIENCE_S = 2, 10, 600
 
 class RealWorld(ExitStack):
     slack_s = 10
+    killed_at = 0
 
     def __init__(self, story, site, folder):
         super().__init__()

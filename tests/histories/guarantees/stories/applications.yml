@@ -744,3 +744,35 @@
     - {at: 71, kind: no_capacity, service: web, lasts_s: 150}
     - {at: 90, kind: release, service: web, value: late}
   loses_state_at: [11, 61]
+8200002:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, probed_by: plane, released_by: hand, is_companion: true}
+    - {name: web, volume: true, needs: db, probed_by: plane, restart_policy: false, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: web, released_by: follow, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: crash}
+    - {at: 3, kind: release, service: db, value: good}
+    - {at: 95, kind: power_cut, lasts_s: 200}
+    - {at: 347, kind: release, service: db, value: good}
+    - {at: 364, kind: engine_outage, lasts_s: 150}
+  loses_state_at: [37, 80]
+8200036:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, start_period_s: 150, restart_policy: false, is_companion: true}
+    - {name: web, volume: true, needs: db, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, probed_by: '', released_by: follow, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 71, kind: release, service: db, value: mute}
+    - {at: 74, kind: crash, service: db, value: 137}
+    - {at: 77, kind: recovery, service: db, value: 400}
+    - {at: 90, kind: release, service: web, value: crash}
+    - {at: 90, kind: release, service: db, value: good}
+    - {at: 94, kind: crash, service: db, value: 1}
+    - {at: 111, kind: revert, service: db}
+    - {at: 400, kind: release, service: web, value: migrates}
+  restarts_per_hour: 3
