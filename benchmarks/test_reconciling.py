@@ -41,7 +41,7 @@ class HealthyObserver:
 def test_a_quiet_pass(figures, tmp_path: Path, size: int) -> None:
     with at_rest(tmp_path, size) as bench:
         observer = HealthyObserver()
-        bench.sightings.observers = (observer,)
+        bench.observations.observers = (observer,)
         services = list(bench.files.current().fleet.services.values())
         bench.look()
 

@@ -86,7 +86,7 @@ class Ticking:
         self.autoscaler = Autoscaler(
             self.store,
             bench.files,
-            bench.sightings,
+            bench.observations,
             bench.supervision,
             IntentWriter(self.store, bench.files, bench.wakes, bench.gate.texts),
             self.signals,

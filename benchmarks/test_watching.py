@@ -37,7 +37,7 @@ def test_a_round_of_probes(figures, tmp_path: Path, size: int) -> None:
     with at_rest(tmp_path, size) as bench:
         names = list(bench.files.current().fleet.services)
         services = list(bench.files.current().fleet.services.values())
-        bench.sightings.look(services)
+        bench.observations.observe(services)
         for first in range(0, size, AT_ONCE):
             bench.store.transact("open", lambda tx, at=first: opened(tx, names[at : at + AT_ONCE]))
 
@@ -46,7 +46,7 @@ def test_a_round_of_probes(figures, tmp_path: Path, size: int) -> None:
             assert bench.watch() == size
 
         run()  # the first probes store their results
-        ours_s, baseline_s = cpu_s(run, ROUNDS), cpu_s(lambda: bench.sightings.look(services), ROUNDS)
+        ours_s, baseline_s = cpu_s(run, ROUNDS), cpu_s(lambda: bench.observations.observe(services), ROUNDS)
         [one] = bench.store.read(lambda tx: tx.watches.list(Page(target="s0")))
         assert (one.status, one.made) == (WatchStatus.RUNNING, ROUNDS + 1)
     report(figures, "Probing all watches once", size, ours_s, "observation alone", baseline_s)

@@ -312,7 +312,7 @@ class Verifier:
         self._digests[number] = item["digest"]
         self._report.seals += 1
 
-    def _take_stray(self, item: Item) -> None:
+    def _take_unchained(self, item: Item) -> None:
         self._report.fault(f"{item['kind']} {item['ref']} was never entered into the ledger")
 
     def _take_state(self, item: Item) -> None:
@@ -397,8 +397,8 @@ def _items(connection: sqlite3.Connection) -> Iterator[Item]:
     for entry in connection.execute(tail, [covered]):
         yield {"type": "tail", **_with_row(connection, entry)}
     for kind in ROWS:
-        strays = f"SELECT seq FROM {kind} WHERE seq NOT IN (SELECT ref FROM ledger WHERE kind = ?)"  # noqa: S608 -- ours
-        for row in connection.execute(strays, [kind]):
+        unchained = f"SELECT seq FROM {kind} WHERE seq NOT IN (SELECT ref FROM ledger WHERE kind = ?)"  # noqa: S608 -- ours
+        for row in connection.execute(unchained, [kind]):
             yield {"type": "stray", "kind": kind, "ref": row["seq"]}
     states = """SELECT seq AS approval, status, note, ended_at, superseded_by, votes,
         (SELECT max(e.seq) FROM ledger_events e WHERE e.topic = 'approval' AND e.ref = a.seq) AS event,

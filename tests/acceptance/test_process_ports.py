@@ -46,7 +46,7 @@ def shop(host, monkeypatch):
 
 
 def has_answered(host):
-    return any(200 in each.ports.values() for each in host.plane.sightings.last_of("web").listened)
+    return any(200 in each.ports.values() for each in host.plane.observations.last_of("web").listened)
 
 
 def test_a_release_that_passes_its_health_check_and_answers_500_fails(host, shop):
@@ -66,7 +66,7 @@ def test_a_database_that_no_longer_listens_on_its_port_fails(host, shop, monkeyp
     monkeypatch.setattr(port_requests, "may_speak_http", lambda *_: False)
     (host.folder / "shop.py").write_text(SHOP.replace("port), Shop", 'port if release == "2" else 0), Shop'))
     shop("2")
-    host.until(lambda: host.plane.sightings.last_of("web") and host.plane.sightings.last_of("web").listened)
+    host.until(lambda: host.plane.observations.last_of("web") and host.plane.observations.last_of("web").listened)
     host.until(lambda: not host.plane.store.read(lambda tx: tx.watches.count(WatchStatus.RUNNING)))
     shop("3")
     host.until(lambda: "3 shop" in host.running())

@@ -73,7 +73,7 @@ def test_a_revision_whose_folder_was_removed_cannot_be_restored(host):
     service = host.plane.configuration.current().fleet.services["web"]
 
     def obstacle():
-        return cannot_restore(Revision(version="2"), service, host.plane.sightings.look_at(service))
+        return cannot_restore(Revision(version="2"), service, host.plane.observations.observe_one(service))
 
     assert obstacle() == ""
     shutil.rmtree(host.folder / "first")
@@ -149,7 +149,7 @@ def test_unpinning_does_not_deploy_a_failed_release_again(host):
     host.settles_at("2 app:plum-orchard")
     passes_its_watch(host)
     with_password(host, "3", PINNED)
-    host.until(lambda: host.plane.store.read(lambda tx: tx.quarantines.standing(["web"])))
+    host.until(lambda: host.plane.store.read(lambda tx: tx.quarantines.active(["web"])))
     host.settles_at("2 app:plum-orchard")
     passes_its_watch(host)
     before = host.starts()

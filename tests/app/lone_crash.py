@@ -39,7 +39,9 @@ class LoneCrash:
         settings |= {"FLEET_RECONCILER": "1", "FLEET_RECONCILER_INTERVAL": "3600", "FLEET_DATA_DIR": str(folder)}
         parts = {"actuators": {"": self.substrate}, "observers": [self.substrate], "clock": self.clock}
         self.plane = Plane(load_settings(folder, settings), **parts)
-        self.plane.wishes.put_override(local_admin(), f"s{size - 1}", replicas=1, state=None, for_s=None, reason="test")
+        self.plane.overrides.put_override(
+            local_admin(), f"s{size - 1}", replicas=1, state=None, for_s=None, reason="test"
+        )
         if self.plane.neighbours is not None:
             self.plane.neighbours.register("folder")
             self.plane.neighbours.start(list(self.plane.loop.states))
@@ -57,7 +59,7 @@ class LoneCrash:
         self.substrate.crash(name, 0)
         self.plane.push.ended(name)
         self._run_woken()
-        assert self.plane.reconciler.standing(name).code == "as_declared"
+        assert self.plane.reconciler.status_of(name).code == "as_declared"
         return self.substrate.observed - before
 
     def crash(self, name):

@@ -143,7 +143,7 @@ def test_a_kind_that_no_actuator_serves_is_not_decided_again_and_again(
     fake.kinds = frozenset()
     rounds(plane, 5)
     assert plane.store.read(lambda tx: tx.decisions.list(Page())) == []
-    assert "not served" in plane.reconciler.standings()["web"].reason
+    assert "not served" in plane.reconciler.statuses()["web"].reason
 
 
 def test_freezes_with_long_reasons_cannot_stop_a_pass(world: tuple[Plane, FakeSubstrate, Heard]) -> None:

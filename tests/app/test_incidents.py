@@ -675,7 +675,7 @@ def test_a_start_by_hand_ends_an_adopted_stop_so_that_the_container_is_healed_ag
     with_container(fleet)
     fleet.substrate.stopped("web")
     fleet.run(10)
-    fleet.plane.wishes.adopt(ADMIN, "web", reason="not needed")
+    fleet.plane.overrides.adopt(ADMIN, "web", reason="not needed")
     fleet.run(10)
     fleet.substrate.boot("web", 1)
     fleet.run(10)

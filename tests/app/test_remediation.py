@@ -104,7 +104,7 @@ def test_dependants_that_are_declared_stopped_stop_first(site):
     site.write("policy.yml", rule("stop", "approval_required"))
     site.write("fleet.yml", registry % ("stopped", "stopped"))
     assert (site.run(), len(site.substrate.instances("a"))) == (1, 1)
-    site.plane.desk.grant(site.pending()[0].seq, by="operator", reason="")
+    site.plane.approval_service.grant(site.pending()[0].seq, by="operator", reason="")
     assert (site.run(), site.substrate.instances("a")) == (0, {})
 
 
@@ -113,7 +113,7 @@ def test_one_grant_starts_each_of_six_services(site):
     site.declare(names="abcdef")
     site.restart()
     for approval in reversed(site.pending()):
-        site.plane.desk.grant(approval.seq, by="operator", reason="")
+        site.plane.approval_service.grant(approval.seq, by="operator", reason="")
     site.run(20)
     assert (site.calls(), site.pending()) == (["start"] * 6, [])
 

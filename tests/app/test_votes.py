@@ -120,7 +120,7 @@ def test_refused_votes_and_overrides_are_journaled_once(site):
         with pytest.raises(Refused):
             grant(site, local_admin())
         with pytest.raises(Refused):
-            site.plane.wishes.put_override(viewer, "web", replicas=0, state=None, for_s=None, reason="")
+            site.plane.overrides.put_override(viewer, "web", replicas=0, state=None, for_s=None, reason="")
     attempts = [summary.partition(":")[0] for summary in journal(site, "refusal")]
     assert attempts == [
         "eve may not override web",

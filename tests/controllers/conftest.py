@@ -64,7 +64,7 @@ class Bench:
     def build(self, actuator: FleetActuator | None = None, *, actions_max: int = 5, window_s: float = 300.0) -> None:
         from fleetwarden.adapters.substrates.dry_run import DryRunActuator
 
-        self.sightings = ObservationCollector(self.store, [self.substrate], max_age_s=60)
+        self.observations = ObservationCollector(self.store, [self.substrate], max_age_s=60)
         self.supervision = DependencyHealthMonitor(self.store, max_age_s=86_400)
         self.readiness = Readiness(self.supervision, self.files)
         self.gate = Gate(self.store, self.files, self.wakes, prepared_ttl_s=PREPARED_TTL_S)
@@ -72,7 +72,7 @@ class Bench:
             self.clock,
             self.store,
             self.files,
-            self.sightings,
+            self.observations,
             {"": actuator or self.substrate},
             DryRunActuator(self.clock),
             self.wakes,
@@ -83,37 +83,41 @@ class Bench:
             limits=ExecutorLimits(lease_ttl_s=LEASE_TTL_S, watch_window_s=window_s),
         )
         self.recovery = Recovery(
-            self.store, self.files, self.sightings, self.wakes, self.executor.executing, watch_window_s=window_s
+            self.store, self.files, self.observations, self.wakes, self.executor.executing, watch_window_s=window_s
         )
-        self.desk = ApprovalService(self.ids, self.store, self.files, self.sightings, self.gate, self.wakes)
+        self.approval_service = ApprovalService(
+            self.ids, self.store, self.files, self.observations, self.gate, self.wakes
+        )
         self.reconciler = Reconciler(
             self.ids,
             self.store,
             self.files,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.gate,
-            self.desk,
+            self.approval_service,
             ProposalFilter(self.store, self.files, interval_s=INTERVAL_S),
             lambda request, service: None,
             acting=frozenset({""}),
             actions_max=actions_max,
         )
-        carry_out = self.readiness.gated(self.desk.carry_out)
+        carry_out = self.readiness.gated(self.approval_service.carry_out)
         self.worker = Worker(self.store, {WORK_KIND: carry_out}, holder=self.holder, lease_s=60.0)
         self.signals = FakeSignals()
         acting, intents = frozenset({""}), IntentWriter(self.store, self.files, self.wakes, self.gate.texts)
         self.follow_up = WatchFollowUp(
             self.store,
             self.files,
-            self.sightings,
-            RollbackFollowUp(self.store, self.files, self.sightings, self.gate, acting=acting, refusal=lambda *_: None),
+            self.observations,
+            RollbackFollowUp(
+                self.store, self.files, self.observations, self.gate, acting=acting, refusal=lambda *_: None
+            ),
             ScaleBackFollowUp(self.store, self.files, intents, acting=acting),
         )
         self.watches = DeployWatches(
             self.store,
             self.files,
-            self.sightings,
+            self.observations,
             self.signals,
             self.follow_up.step,
             holder=self.holder,

@@ -46,7 +46,7 @@ class Scaling:
         self.signals = FakeSignals(aggregation=aggregation)
         self.declared: dict[str, Definition] = {}
         self.declare(*(services or (scaled(),)), policy=policy)
-        self.desk = IntentWriter(bench.store, bench.files, bench.wakes, bench.gate.texts)
+        self.intent_writer = IntentWriter(bench.store, bench.files, bench.wakes, bench.gate.texts)
         self.actions_max = actions_max
         self.refusal = lambda _request, _service: None
         self.restart()
@@ -57,9 +57,9 @@ class Scaling:
         self.autoscaler = Autoscaler(
             bench.store,
             bench.files,
-            bench.sightings,
+            bench.observations,
             bench.supervision,
-            self.desk,
+            self.intent_writer,
             self.signals,
             declared=lambda _service, signal: self.declared.get(signal),
             acting=frozenset({""}),
@@ -80,7 +80,7 @@ class Scaling:
         return self.autoscaler.run(self.bench.fence(CADENCE))
 
     def code(self, name: str = "web") -> str:
-        told = self.autoscaler.standing(name)
+        told = self.autoscaler.evaluation_of(name)
         return "" if told is None else told.code
 
     def round(self, seconds: float = 15.0) -> AutoscaleEvaluation:

@@ -12,7 +12,7 @@ from fleetwarden.domain.errors import Conflict, Fenced, OutboxConflict, Refused
 from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notices import Told
+from fleetwarden.domain.notices import NoticeCode
 from fleetwarden.domain.releases.versions import SIDE_EFFECT
 from fleetwarden.testing import FakeConfiguration, a_fleet, a_policy, a_request, a_service
 from tests.controllers.conftest import Bench
@@ -39,7 +39,7 @@ def test_the_side_effect_of_a_successful_action_is_an_error_of_its_own(bench: Be
     bench.act()
     [notice] = [each for each in bench.store.read(lambda tx: tx.journal.list(_page())) if each.severity == "error"]
     reason = notice.detail["reason"]
-    assert (reason["code"], reason["args"]["harm"]) == (Told.ACTION_SIDE_EFFECT, "web-1 has another IP address")
+    assert (reason["code"], reason["args"]["harm"]) == (NoticeCode.ACTION_SIDE_EFFECT, "web-1 has another IP address")
 
 
 def test_a_restart_schedules_a_watch_that_ends_honestly_as_unobserved(bench: Bench, database) -> None:
@@ -75,7 +75,7 @@ def test_a_dry_run_is_asked_about_once_and_again_only_when_something_has_changed
     )
     bench.substrate.crash("web", 1)
     bench.look()
-    bench.desk.grant(bench.approvals()[0].seq, by="ada", reason="show me")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="ada", reason="show me")
     bench.settle_down(6)
     assert [record.state for record in bench.records()] == [OutboxState.SIMULATED]
     assert len(bench.approvals()) == 1

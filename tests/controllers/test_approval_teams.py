@@ -37,7 +37,7 @@ def ask(bench: Bench, *rules: Rule, owner: str = "platform") -> int:
 
 
 def grant(bench: Bench, seq: int, by: str, *teams: str) -> VoteResult:
-    return bench.desk.grant(seq, by=by, reason="go", teams=teams)[0]
+    return bench.approval_service.grant(seq, by=by, reason="go", teams=teams)[0]
 
 
 def test_without_a_list_the_owning_team_answers_and_nobody_else(bench: Bench) -> None:
@@ -62,7 +62,7 @@ def test_an_empty_list_is_nobody_and_the_request_can_only_be_rejected(bench: Ben
     seq = ask(bench, a_rule(()))
     with pytest.raises(Refused, match="names nobody"):
         grant(bench, seq, "ada", "platform")
-    assert bench.desk.reject(seq, by="ada", reason="never").status is ApprovalState.REJECTED
+    assert bench.approval_service.reject(seq, by="ada", reason="never").status is ApprovalState.REJECTED
 
 
 def test_two_people_of_a_team_grant_together_and_one_person_counts_once(bench: Bench) -> None:
@@ -85,7 +85,7 @@ def test_two_people_of_a_team_grant_together_and_one_person_counts_once(bench: B
 def test_one_rejection_ends_it_whatever_was_granted_before(bench: Bench) -> None:
     seq = ask(bench, a_rule(("dba",), 2))
     grant(bench, seq, "ada", "dba")
-    assert bench.desk.reject(seq, by="eve", reason="not today").status is ApprovalState.REJECTED
+    assert bench.approval_service.reject(seq, by="eve", reason="not today").status is ApprovalState.REJECTED
     with pytest.raises(Conflict, match="rejected"):
         grant(bench, seq, "bob", "dba")
     assert bench.calls() == 0
@@ -155,7 +155,7 @@ def test_what_is_replaced_says_by_what(bench: Bench) -> None:
 
 
 def expiry(bench: Bench) -> Expiry:
-    return Expiry(bench.store, bench.files, bench.desk, bench.wakes)
+    return Expiry(bench.store, bench.files, bench.approval_service, bench.wakes)
 
 
 def test_people_are_told_once_before_an_approval_expires_and_it_ends_as_expired(sqlite: Database) -> None:

@@ -30,7 +30,7 @@ def the(bench: Bench) -> int:
 
 
 def grant(bench: Bench, seq: int | None = None, by: str = "ada") -> VoteResult:
-    return bench.desk.grant(the(bench) if seq is None else seq, by=by, reason="go")[0]
+    return bench.approval_service.grant(the(bench) if seq is None else seq, by=by, reason="go")[0]
 
 
 def test_however_often_it_looks_one_question_is_asked_and_one_decision_written(asked: Bench) -> None:
@@ -65,7 +65,7 @@ def test_a_second_grant_is_refused_and_runs_nothing(asked: Bench) -> None:
 
 
 def test_a_rejected_request_never_runs_and_is_asked_about_anew(asked: Bench) -> None:
-    asked.desk.reject(the(asked), by="ada", reason="not now")
+    asked.approval_service.reject(the(asked), by="ada", reason="not now")
     with pytest.raises(Conflict, match="rejected"):
         grant(asked)
     asked.settle_down()
@@ -78,7 +78,7 @@ def test_a_grant_that_has_not_begun_can_be_taken_back(asked: Bench) -> None:
     asked.look()
     asked.worker.run()
     assert asked.records()[0].state is OutboxState.PREPARED
-    asked.desk.reject(the(asked), by="bob", reason="wait")
+    asked.approval_service.reject(the(asked), by="bob", reason="wait")
     asked.act()
     assert asked.records()[0].state is OutboxState.ABANDONED
     assert asked.calls() == 0
@@ -93,7 +93,7 @@ def test_an_approval_whose_action_runs_can_be_neither_rejected_nor_expired(asked
 
         def actuate(self, call):
             with pytest.raises(Conflict, match="can no longer be rejected"):
-                asked.desk.reject(the(asked), by="bob", reason="stop")
+                asked.approval_service.reject(the(asked), by="bob", reason="stop")
             seen.append(asked.approvals()[0].status.value)
             return asked.substrate.actuate(call)
 
@@ -114,14 +114,14 @@ def test_an_unanswered_question_expires_and_a_late_grant_is_refused(bench: Bench
         threading.Event().wait(1.1)
     with pytest.raises(Conflict, match="expired"):
         grant(bench)
-    assert bench.desk.expire_due() == 1
+    assert bench.approval_service.expire_due() == 1
     assert bench.approvals()[0].status is ApprovalState.EXPIRED
     assert bench.calls() == 0
 
 
 def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.policy(a_policy(Tier.FORBIDDEN))
-    voiced, approval, why = asked.desk.grant(the(asked), by="ada", reason="go")
+    voiced, approval, why = asked.approval_service.grant(the(asked), by="ada", reason="go")
     assert voiced is VoteResult.VOIDED
     assert "forbidden" in why
     assert approval.status is ApprovalState.VOIDED
@@ -142,7 +142,7 @@ def test_policy_that_forbids_after_the_grant_voids_it_before_the_call(asked: Ben
 
 def test_a_grant_for_a_service_that_is_healthy_by_now_is_refused_and_says_so(asked: Bench) -> None:
     asked.substrate.revive("web", 1)
-    voiced, _, why = asked.desk.grant(the(asked), by="ada", reason="go")
+    voiced, _, why = asked.approval_service.grant(the(asked), by="ada", reason="go")
     assert (voiced, why) == (VoteResult.VOIDED, "web#1 is up now")
     asked.settle_down()
     assert asked.calls() == 0
@@ -192,7 +192,7 @@ def test_a_grant_names_one_declaration_and_does_not_carry_over_to_another(bench:
     assert first.process is not None
     changed = msgspec.structs.replace(first, spec=msgspec.structs.replace(first.process, command=("/srv/other",)))
     bench.files.declare(fleet=a_fleet(changed))
-    voiced, _, why = bench.desk.grant(the(bench), by="ada", reason="go")
+    voiced, _, why = bench.approval_service.grant(the(bench), by="ada", reason="go")
     assert (voiced, why) == (VoteResult.VOIDED, "web has a changed declaration")
 
 

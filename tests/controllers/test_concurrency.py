@@ -50,7 +50,7 @@ def test_grants_carried_out_side_by_side_each_run_once_without_a_second_approval
         bench.substrate.crash(name, 0)
     bench.look()
     for approval in bench.approvals():
-        bench.desk.grant(approval.seq, by="ada", reason="go")
+        bench.approval_service.grant(approval.seq, by="ada", reason="go")
     bench.look()
     bench.worker.run()
     fence = bench.fence(EXECUTOR)
@@ -129,8 +129,8 @@ def test_the_answer_to_a_freeze_names_what_may_still_land(bench: Bench) -> None:
     bench.substrate.crash("web", 1)
     bench.look()
     bench.act()
-    desk = Administration(bench.store, bench.recovery, bench.files.freeze_file)
-    answer = desk.freeze(local_admin(), reason="stop", for_s=None)
+    administration = Administration(bench.store, bench.recovery, bench.files.freeze_file)
+    answer = administration.freeze(local_admin(), reason="stop", for_s=None)
     assert answer["in_flight"] == [bench.records()[0].id]
 
 

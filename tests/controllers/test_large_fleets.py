@@ -76,7 +76,7 @@ def test_a_pass_takes_no_admission_lock_for_intents_that_are_authorised_already(
     assert len(bench.look().prepared) == 3
     monkeypatch.setattr(Session, "lock_admission", lambda *_, **__: pytest.fail("it was taken"))
     bench.look()
-    assert {status.code for status in bench.reconciler.standings().values()} == {"intent_waits"}
+    assert {status.code for status in bench.reconciler.statuses().values()} == {"intent_waits"}
 
 
 @pytest.mark.parametrize(("limit", "calls"), [(4, 3), (3, 3), (2, 2)])
@@ -149,9 +149,7 @@ def test_the_budget_of_a_pass_holds_over_several_lists_of_intents(bench: Bench, 
     accepted(bench, 8)
     bench.build(actions_max=5)
     assert len(bench.look().prepared) == 5
-    assert (
-        sorted(status.code for status in bench.reconciler.standings().values()) == ["deferred"] * 3 + ["prepared"] * 5
-    )
+    assert sorted(status.code for status in bench.reconciler.statuses().values()) == ["deferred"] * 3 + ["prepared"] * 5
 
 
 def test_an_action_whose_start_window_passed_in_the_queue_waits_and_does_not_fail(bench: Bench, monkeypatch) -> None:

@@ -64,10 +64,10 @@ class Watched:
         return self.watches()[0]
 
     def quarantines(self) -> Sequence[Quarantine]:
-        return self.bench.store.read(lambda tx: tx.quarantines.standing())
+        return self.bench.store.read(lambda tx: tx.quarantines.active())
 
     def standing(self) -> str:
-        return self.bench.reconciler.standings()["app"].code
+        return self.bench.reconciler.statuses()["app"].code
 
     def rollbacks(self) -> int:
         return sum(decision.request.kind == Kind.ROLLBACK for decision in self.bench.decisions())

@@ -93,7 +93,7 @@ from fleetwarden.controllers.maintenance.sealer import CADENCE as SEALER
 from fleetwarden.controllers.maintenance.sealer import Sealer
 from fleetwarden.controllers.notifications import workload_events
 from fleetwarden.controllers.observation.busy import BusyMonitor
-from fleetwarden.controllers.observation.capture import PATIENCE_S, CaptureCollector
+from fleetwarden.controllers.observation.capture import DECISION_TIMEOUT_S, CaptureCollector
 from fleetwarden.controllers.observation.collector import Observation, ObservationCollector
 from fleetwarden.controllers.observation.health import DependencyHealthMonitor
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
@@ -197,10 +197,10 @@ class Plane:
         self._remote_observers = [each for each in watching if isinstance(each, RemoteObserver)]
         sources = (*built.evidence, *watching, *served.values())
         evidence = partial(substrates.evidence_of, sources, None if self.by_hand else self.clock)
-        self._capturing = CaptureCollector(evidence(), evidence(PATIENCE_S))
+        self._capturing = CaptureCollector(evidence(), evidence(DECISION_TIMEOUT_S))
         usage = {} if self.by_hand else built.usage  # measuring CPU takes real time
         self._busy = BusyReadings(built.endpoints, lambda: self.autoscaling.sources, self._is_here, usage)
-        self.sightings = ObservationCollector(
+        self.observations = ObservationCollector(
             self.store,
             [observer if self.by_hand else DeadlineObserver(self.clock, observer) for observer in watching],
             max_age_s=evidence_age_s(settings),
@@ -295,7 +295,7 @@ class Plane:
             self.clock,
             store,
             files,
-            self.sightings,
+            self.observations,
             self._actuators,
             DryRunActuator(self.clock),
             self.wakes,
@@ -311,7 +311,7 @@ class Plane:
         self.recovery = Recovery(
             store,
             files,
-            self.sightings,
+            self.observations,
             self.wakes,
             self.executor.executing,
             watch_window_s=settings.deploy_watch_window,
@@ -327,7 +327,7 @@ class Plane:
         self._repair_pool = ThreadPoolExecutor(rollouts.THREADS, thread_name_prefix="repair")
         evidence = RolloutEvidence(
             self.configuration,
-            self.sightings,
+            self.observations,
             self._capturing,
             lambda pairs, at: self.provider.signal_values(pairs, at),  # noqa: PLW0108 - the provider is built later
             poll_s=settings.deploy_watch_poll,
@@ -353,26 +353,26 @@ class Plane:
         """Build the controllers that use the gate and the executor."""
         settings, store, files = self.settings, self.store, self.configuration
         validity = approval_validity_of(settings)
-        self.desk = ApprovalService(
+        self.approval_service = ApprovalService(
             self.ids,
             store,
             files,
-            self.sightings,
+            self.observations,
             self.gate,
             self.wakes,
-            patience=validity,
+            validity=validity,
             read_placements=self._read_placements,
         )
-        self.expiry = Expiry(store, files, self.desk, self.wakes)
+        self.expiry = Expiry(store, files, self.approval_service, self.wakes)
         self.deferrals = ProposalFilter(store, files, rejected_hold_s=settings.fleet_rejected_hold_s)
         self.reconciler = Reconciler(
             self.ids,
             store,
             files,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.gate,
-            self.desk,
+            self.approval_service,
             self.deferrals,
             self.refusal,
             acting=self.acting,
@@ -387,7 +387,7 @@ class Plane:
             settings,
             store,
             files,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.wakes,
             self.gate.texts,
@@ -407,7 +407,7 @@ class Plane:
         self.events = self.components.events.operations
         self._build_worker()
         if isinstance(source := self.configuration, SelectedConfiguration):
-            source.observed, source.unchanged_s = self.sightings.last, self._substrates.unchanged_s
+            source.observed, source.unchanged_s = self.observations.last, self._substrates.unchanged_s
         self.checkpoints = CheckpointFile(settings.fleet_data_dir)
         self.sealer = Sealer(store, self.checkpoints)
         self._build_loop()
@@ -433,7 +433,7 @@ class Plane:
         if not self._owns_store or self.by_hand or not isinstance(self.store, SqliteStore):
             return None
         rest = Rest(self.clock, busy=self.components.incidents.has_suspects)
-        self.store.on_commit, self.sightings.on_change = rest.committed, rest.end
+        self.store.on_commit, self.observations.on_change = rest.committed, rest.end
         return rest
 
     def _build_worker(self) -> None:
@@ -442,16 +442,16 @@ class Plane:
             self.ids,
             self.store,
             self.configuration,
-            self.sightings,
+            self.observations,
             self.gate,
             self.reconciler,
             here=self._stops_here,
-            approvals=self.desk,
+            approvals=self.approval_service,
             acting=self.acting,
             stoppable={name for name, actuator in self._actuators.items() if Kind.STOP in actuator.kinds},
             refusal=self.executor.refusal,
         )
-        handlers = {APPROVED_ACTION: self.readiness.gated(self.stopping.in_order(self.desk.carry_out))}
+        handlers = {APPROVED_ACTION: self.readiness.gated(self.stopping.in_order(self.approval_service.carry_out))}
         for component in self.components.all:
             handlers.update(component.handlers())
         self.worker = Worker(self.store, handlers, holder=self.holder, lease_s=self.settings.fleet_lease_ttl_s * 4)
@@ -464,7 +464,7 @@ class Plane:
             ids=self.ids,
             store=self.store,
             configuration=self.configuration,
-            sightings=self.sightings,
+            observations=self.observations,
             is_answering=lambda service: any(each.is_answering(service) for each in self._remote_observers),
             readiness=self.readiness,
             health=self.supervision.evidence,
@@ -532,7 +532,7 @@ class Plane:
             Subscription(name="supervision", interval_s=5.0, run=self._supervise, leased=False),
         ]
         if self.neighbours is not None:
-            publisher = self.neighbours.publisher(self.sightings, self._on_observation)
+            publisher = self.neighbours.publisher(self.observations, self._on_observation)
             observe = partial(self._observe_host, publisher, self.neighbours.interval_s)
             every.append(
                 Subscription(name=HOST_OBSERVER, interval_s=self.neighbours.interval_s, run=observe, leased=False)
@@ -553,7 +553,11 @@ class Plane:
             every.append(Subscription(name=PUSH, interval_s=1.0, run=self._pushed, leased=False, vital=False))
         else:
             observe_only = ObserveOnlyMode(
-                self.configuration, self.sightings, self.reconciler, looked=self._on_observation, pausing=self._pausing
+                self.configuration,
+                self.observations,
+                self.reconciler,
+                looked=self._on_observation,
+                pausing=self._pausing,
             )
             every += observe_only.subscriptions(settings.fleet_reconciler_interval if shared is None else None)
         return every
@@ -602,7 +606,7 @@ class Plane:
 
     def _on_observation(self, services: Sequence[Service], observation: Observation) -> None:
         """Update health from an observation, even on a standby plane."""
-        self.supervision.looked(observation, self.sightings.asked(services))
+        self.supervision.record(observation, self.observations.asked(services))
 
     def _pushed(self, _: LeaseFence | None) -> int:
         assert self.push is not None
@@ -644,7 +648,7 @@ class Plane:
             self.wakes.event(MONITOR).set()
             self.wakes.wake(RECONCILER)
         if self._admin_token is not None:
-            self._admin_token.look()
+            self._admin_token.refresh()
         return changed
 
     def _supervise(self, _: LeaseFence | None) -> list[str]:
@@ -677,7 +681,7 @@ class Plane:
             self.clock,
             self.store,
             self.configuration,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.reconciler,
             self.loop.states,
@@ -719,7 +723,7 @@ class Plane:
             self.clock,
             self.store,
             self.configuration,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.loop.states,
             self.autoscaling,
@@ -743,7 +747,7 @@ class Plane:
             self._record_tokens,
         )
         self.approving = ApprovalOperations(
-            self.desk,
+            self.approval_service,
             self.store,
             self.sso.membership.withdraw_unconfirmed_votes,
             self.sso.person_named,
@@ -753,22 +757,22 @@ class Plane:
             self.ids,
             self.store,
             self.configuration,
-            self.sightings,
+            self.observations,
             self.gate,
             self.refusal,
             self.components.updates.registry,
             self.components.updates.controller.on_request,
             acting=self.acting,
         )
-        self.wishes = OverrideOperations(
-            self.store, self.configuration, self.wakes, self.sightings.last_of, self.proposing.propose
+        self.overrides = OverrideOperations(
+            self.store, self.configuration, self.wakes, self.observations.last_of, self.proposing.propose
         )
         scaling = settings.fleet_autoscaler and settings.fleet_reconciler
         self.handovers = HandoverOperations(
-            self.store, self.configuration, self.sightings, self.wakes, acting=self.acting, autoscaling=scaling
+            self.store, self.configuration, self.observations, self.wakes, acting=self.acting, autoscaling=scaling
         )
         self.planning = PlanOperations(self.reconciler, on=settings.fleet_reconciler)
-        self.trends = Trends(self._time, self.store, self.configuration, self.fleet, self.autoscaling.standing)
+        self.trends = Trends(self._time, self.store, self.configuration, self.fleet, self.autoscaling.evaluation_of)
         self.replicas = Replicas(self._time, self.store, self.configuration, self.fleet, self._substrates.usage)
         self.strips, self.releases = Strips(self.store, self.trends), FleetReleases(self.store)
         self.activity, self.stories = Activity(self.store, self.configuration), Stories(self.store, self.configuration)
@@ -778,7 +782,7 @@ class Plane:
         self.versions = VersionViews(self.store, self.configuration, self.fleet, self._substrates.settings_of)
         self.logs = ReplicaLogs(self.configuration, self._capturing, self.neighbours, self._substrates.log_reader)
         self.rulings = RulingExplainer(
-            self.store, self.configuration, self.sightings, self.proposing, self.deferrals, acting=self.acting
+            self.store, self.configuration, self.observations, self.proposing, self.deferrals, acting=self.acting
         )
         self.explaining = Explainer(self.store, self.configuration, self.fleet, self.reconciler)
 

@@ -36,7 +36,7 @@ from fleetwarden.store.factory import limit_stalls, open_wakeup_channel
 from fleetwarden.store.urls import sqlite_path
 
 FOLDER_FILE = "host.id"
-LOOK_EVERY_S = 10.0  # maximum interval between host observations
+POLL_S = 10.0  # maximum interval between host observations
 COMPARE_EVERY_S = 30.0
 SHARDED_LEASE_SHARE = 0.8  # of FLEET_LEASE_TTL_S; the rest is left for reassigning a lost plane's shards
 SHARD_POLLS_PER_TTL = 20
@@ -65,7 +65,7 @@ class ClusterPeers:
             configuration, store, host=self.host, max_age_s=evidence_age_s(settings)
         )
         self.configuration.learn()
-        self.interval_s = min(settings.fleet_reconciler_interval, LOOK_EVERY_S)
+        self.interval_s = min(settings.fleet_reconciler_interval, POLL_S)
         count = settings.fleet_shards
         self.ttl_s = ttl_s = settings.fleet_lease_ttl_s * (SHARDED_LEASE_SHARE if count > 1 else 1.0)
         self.heartbeat = None if by_hand else Heartbeat(store, wakes, holder=holder, ttl_s=ttl_s)

@@ -34,7 +34,7 @@ class ComponentContext:
     ids: IdSource
     store: Store
     configuration: ConfigurationSource
-    sightings: ObservationCollector
+    observations: ObservationCollector
     is_answering: Callable[[Service], bool]  # see `RemoteObserver`
     captures: CaptureCollector
     readiness: Readiness

@@ -51,7 +51,7 @@ from fleetwarden.domain.fleet import DesiredState, Fleet, ObservedService, Prese
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState, IntentState
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Told, approval_ended_notice
+from fleetwarden.domain.notices import NoticeCode, approval_ended_notice
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import executed_externally
@@ -93,21 +93,21 @@ class ApprovalService:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         gate: Gate,
         wakes: Wakeups,
         *,
-        patience: ApprovalValidity | None = None,
+        validity: ApprovalValidity | None = None,
         read_placements: Callable[[], object] = lambda: None,
     ) -> None:
         self._ids = ids
         self._store = store
         self._configuration = configuration
-        self._observations = sightings
+        self._observations = observations
         self._gate = gate
         self._wakes = wakes
         self._read_placements = read_placements
-        self._validity = patience or ApprovalValidity()
+        self._validity = validity or ApprovalValidity()
 
     def grant(
         self, seq: int, *, by: str, reason: str, teams: tuple[str, ...] = (), token: str = ""
@@ -250,7 +250,7 @@ class ApprovalService:
             approval_ended(tx, current, f"{current.id} expired: {note}")
             expired = tx.approvals.move(seq, came_from=current.status, to=ApprovalState.EXPIRED, note=note)
             update_holds.approval_ended(tx, expired)
-            tx.journal.notify(approval_ended_notice(current, Told.APPROVAL_EXPIRED, note))
+            tx.journal.notify(approval_ended_notice(current, NoticeCode.APPROVAL_EXPIRED, note))
             return 1
 
         return self._store.transact("expire", run)
@@ -324,7 +324,7 @@ class ApprovalService:
         else:
             withdraw(tx, approval, f"withdrawn: {reason}", None)
         if approval.request.is_manual:  # a controller's request ends with its incident, its alert or its load
-            tx.journal.notify(approval_ended_notice(approval, Told.APPROVAL_WITHDRAWN, reason))
+            tx.journal.notify(approval_ended_notice(approval, NoticeCode.APPROVAL_WITHDRAWN, reason))
 
     def drain(
         self, most: int, fence: LeaseFence | None = None, unready: Callable[[str], str | None] = lambda _: None
@@ -480,7 +480,7 @@ class ApprovalService:
             lambda tx: effective_configuration(tx, self._configuration.current(), [request.target])
         )
         service = effective.fleet.services.get(request.target)
-        return service, None if service is None else self._observations.look_at(service)
+        return service, None if service is None else self._observations.observe_one(service)
 
 
 def _subject(approval: ActionApproval, seen: _Seen) -> Subject:

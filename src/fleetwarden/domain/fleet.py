@@ -242,7 +242,7 @@ class Drift(StrEnum):
     ADOPTED = "adopted"
 
 
-class Wish(Record):
+class ValueOrigin(Record):
     """The origin of a value that is not from the files, such as `override O-3 of ada`, and its author."""
 
     words: str
@@ -285,8 +285,8 @@ class Service(Record):
     override: str = ""  # id of the active override
     declared_replicas: int | None = None  # the count underneath an override or held drift
     declared_state: DesiredState | None = None  # likewise for `desired`
-    count_wish: Wish | None = None  # origin of a pinned count, which takes precedence over autoscaling
-    state_wish: Wish | None = None
+    count_origin: ValueOrigin | None = None  # origin of a pinned count, which takes precedence over autoscaling
+    state_origin: ValueOrigin | None = None
     placed: bool = False  # its host comes from a stored placement, not the files
     held: str = ""  # describes held drift and the commands that resolve it
     paused: str = ""  # why nothing is proposed for it at all
@@ -354,7 +354,7 @@ class Service(Record):
     @property
     def count_as_found(self) -> bool:
         """Whether no file, override or autoscaler sets its replica count."""
-        return self.replicas_unmanaged and self.count_wish is None and self.scaling is None
+        return self.replicas_unmanaged and self.count_origin is None and self.scaling is None
 
     @property
     def start_grace_s(self) -> float:

@@ -54,7 +54,7 @@ class Glob:
         """Whether this is the other pattern or a special case of it, as `web-eu-*` is of `web-*`."""
         return not other.literals or self == other or (self.literals >= other.literals and other.matches(self.pattern))
 
-    def doubt(self) -> str:
+    def warning(self) -> str:
         """For a pattern without `sets`: a warning if some of its text was probably meant as a pattern, else ""."""
         found = _PATTERN_LIKE.search(_SET_IN_NAME.sub("", self.pattern))
         return (

@@ -31,7 +31,7 @@ class Act(Code):
     THE_OTHER_ACTION = auto()
 
 
-class Told(Code):
+class NoticeCode(Code):
     """The events that a notice reports."""
 
     # Actions
@@ -177,7 +177,7 @@ def approval_notice(approval: str, reason: Reason, actor: str, service: str, **f
     )
 
 
-def approval_ended_notice(approval: ActionApproval, code: Told, why: str, **facts: JsonValue) -> Notice:
+def approval_ended_notice(approval: ActionApproval, code: NoticeCode, why: str, **facts: JsonValue) -> Notice:
     """Return the notice that the action of an approval will not run."""
     return Notice(
         kind=NoticeKind.APPROVAL,

@@ -134,7 +134,7 @@ class _World:
     def code(self, name: str = "atlas") -> str:
         """Return the reason code of the last autoscaler tick."""
         assert self._plane is not None
-        status = self._plane.autoscaling.standing(name)
+        status = self._plane.autoscaling.evaluation_of(name)
         return "" if status is None else status.code
 
     def executions(self) -> list[ActionExecution]:

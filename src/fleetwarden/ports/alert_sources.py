@@ -8,7 +8,7 @@ from fleetwarden.domain.events.parser import EventSource
 from fleetwarden.domain.records import Record
 
 
-class Standing(Record):
+class CurrentAlerts(Record):
     """A source's current alerts.
 
     `present` lists every firing alert, including silenced ones. `events` covers unsilenced and resolved alerts.
@@ -21,7 +21,7 @@ class Standing(Record):
 
 
 class AlertSources(Protocol):
-    def ask(self, source: EventSource) -> Standing:
+    def ask(self, source: EventSource) -> CurrentAlerts:
         """Fetch a source's alerts within 10 s. Raises Retryable; an unreachable source never implies health."""
 
     def known(self) -> Sequence[EventSource]:

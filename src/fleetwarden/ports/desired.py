@@ -32,7 +32,7 @@ class ServiceOverrides(Protocol):
     def end(self, seq: int, *, how: str, by: str) -> Override:
         """Raises NotFound, Conflict if it has ended already."""
 
-    def standing(self, services: Sequence[str] | None = None) -> Sequence[Override]:
+    def active(self, services: Sequence[str] | None = None) -> Sequence[Override]:
         """Return active overrides ordered by service, optionally limited to `services`."""
 
     def due(self) -> Sequence[Override]:
@@ -60,7 +60,7 @@ class ForeignChanges(Protocol):
     def move(self, seq: int, *, came_from: ForeignState, to: ForeignState, by: str, note: str = "") -> ForeignChange:
         """Compare-and-swap. Raises NotFound or IllegalMove. Adopted drift never expires or pauses anything."""
 
-    def standing(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
+    def active(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
         """Return adopted drift and unexpired holds, oldest first, optionally limited to `services`."""
 
     def due(self) -> Sequence[ForeignChange]:

@@ -77,7 +77,7 @@ class Events(Protocol):
     def alerts(self, services: Sequence[str]) -> Sequence[AlertState]:
         """Return the firing and resolved down alerts of these services."""
 
-    def standing(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
+    def states_of(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
         """Return the state of these alerts, of any class. Unknown alerts are omitted."""
 
     def firing(self, origin: str) -> Sequence[AlertState]:

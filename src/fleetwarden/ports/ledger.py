@@ -47,7 +47,7 @@ class Ledger(Protocol):
     def kinds(self) -> Sequence[str]:
         """The tables whose rows belong to the ledger."""
 
-    def strays(self, kind: str, after: int, limit: int) -> tuple[Sequence[int], int | None]:
+    def unchained(self, kind: str, after: int, limit: int) -> tuple[Sequence[int], int | None]:
         """Scan the next `limit` rows for any without a ledger entry. Also return the cursor, None at the end."""
 
     def states(self, after: int, limit: int) -> Sequence[LedgerItem]:

@@ -490,7 +490,7 @@ class Freezes(Protocol):
     def ended(self) -> Sequence[Freeze]:
         """Return expired freezes whose expiry has not been recorded, oldest first."""
 
-    def told(self, seq: int) -> Freeze:
+    def record_expiry(self, seq: int) -> Freeze:
         """Record the expiry at `tx.now()`. Raises Conflict if it has not expired or is already recorded."""
 
     def list(self, page: Page) -> Sequence[Freeze]: ...

@@ -94,7 +94,7 @@ class Quarantines(Protocol):
     ) -> Quarantine:
         """Return the revision's active quarantine, creating one if needed."""
 
-    def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
+    def active(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
         """Return active quarantines, oldest first, optionally limited to `services`."""
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:

@@ -112,7 +112,7 @@ def test_a_scale_stops_autoscaling_for_an_hour_and_its_approver_is_told(autoscal
 
 
 def test_a_duration_cannot_end_an_override_that_a_person_has_set_for_good(autoscaled):
-    autoscaled.plane.wishes.put_override(
+    autoscaled.plane.overrides.put_override(
         autoscaled.plane.authenticate(autoscaled.secrets[Role.ADMIN]),
         "web",
         replicas=2,

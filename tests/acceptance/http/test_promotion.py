@@ -198,7 +198,7 @@ def test_an_unacknowledged_merge_outcome_is_resent_even_after_its_deadline(world
     way.lost = ("report",)
     assert ask(one).merged
     world.clock.advance(3601)
-    world.plane.components.external.desk.sweep()
+    world.plane.components.external.claims.sweep()
     way.lost = ()
     told = ask(one)
     assert (told.state, pipeline.made) == (MergeState.MERGED, ["model-7"])

@@ -128,9 +128,9 @@ def test_a_stop_and_a_count_are_held_by_an_override_of_the_person(
 ) -> None:
     said = propose(free, kind, params=params).json()
     assert "override" in said["held"]
-    assert free.plane.store.read(lambda tx: tx.service_overrides.standing()) == []  # not before it is begun
+    assert free.plane.store.read(lambda tx: tx.service_overrides.active()) == []  # not before it is begun
     free.work()
-    [held] = free.plane.store.read(lambda tx: tx.service_overrides.standing())
+    [held] = free.plane.store.read(lambda tx: tx.service_overrides.active())
     assert {"state": held.state, "replicas": held.replicas} == asked
     assert (held.by, held.reason, held.until) == ("operator-person", "maintenance", None)
     for _ in range(4):
@@ -145,13 +145,13 @@ def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World
     free.clock.advance(60)
     propose(free, "stop_service")
     free.work()
-    [held] = free.plane.store.read(lambda tx: tx.service_overrides.standing())
+    [held] = free.plane.store.read(lambda tx: tx.service_overrides.active())
     assert (held.state, held.replicas) == ("stopped", 3)
     free.clock.advance(60)
     free.look()
     said = propose(free, "start_service").json()
     free.work()
-    [held] = free.plane.store.read(lambda tx: tx.service_overrides.standing())
+    [held] = free.plane.store.read(lambda tx: tx.service_overrides.active())
     assert (held.state, held.replicas) == (None, 3)
     assert free.called()[-1] == "start_service web", said
 
@@ -161,7 +161,7 @@ def test_a_dry_run_holds_nothing(free: World) -> None:
     said = propose(free, "stop_service").json()
     assert (said["dry_run"], said["held"]) == (True, None)
     free.work()
-    assert free.plane.store.read(lambda tx: tx.service_overrides.standing()) == []
+    assert free.plane.store.read(lambda tx: tx.service_overrides.active()) == []
     assert free.called() == []
 
 

@@ -70,12 +70,12 @@ def _services(plane: Plane) -> list[Service]:
 
 
 def alive(plane: Plane) -> dict[str, int]:
-    look = plane.sightings.look(_services(plane))
+    look = plane.observations.observe(_services(plane))
     return {name: sum(replica.pid is not None for replica in seen.instances) for name, seen in look.seen.items()}
 
 
 def pids(plane: Plane, name: str) -> dict[str, int | None]:
-    look = plane.sightings.look(_services(plane))
+    look = plane.observations.observe(_services(plane))
     return {replica.id: replica.pid for replica in look.seen[name].instances}
 
 

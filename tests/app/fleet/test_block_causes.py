@@ -294,7 +294,7 @@ def start_of_a_quarantined_version(fleet):
 @scenario(Cause.CONTRACT, "start")
 def start_above_the_quota(fleet):
     fleet.start(desired="stopped", unit={"max_units": 3})
-    fleet.plane.wishes.put_override(ADMIN, "web", replicas=3, state=None, for_s=None, reason="test")
+    fleet.plane.overrides.put_override(ADMIN, "web", replicas=3, state=None, for_s=None, reason="test")
     fleet.services(unit={"max_units": 2})
     return lambda: fleet.services(unit={"max_units": 3})
 
@@ -546,7 +546,7 @@ def override_during_an_evaluation(fleet):
 
     def signal_values(*arguments):
         del fleet.signals.signal_values
-        fleet.plane.wishes.put_override(ADMIN, "web", replicas=1, state=None, for_s=None, reason="test")
+        fleet.plane.overrides.put_override(ADMIN, "web", replicas=1, state=None, for_s=None, reason="test")
         return fleet.signals.signal_values(*arguments)
 
     fleet.signals.signal_values = signal_values

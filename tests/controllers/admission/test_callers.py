@@ -172,16 +172,16 @@ def test_a_service_override_does_not_bypass_the_rules_of_its_caller(site):
     start(site, ASKS)
     override = {"replicas": None, "state": "stopped", "for_s": None, "reason": "test"}
     with pytest.raises(Refused, match="approval_required for assistant"):
-        site.plane.wishes.put_override(BOT, "web", **override)
-    site.plane.wishes.put_override(ANN, "web", **override)
+        site.plane.overrides.put_override(BOT, "web", **override)
+    site.plane.overrides.put_override(ANN, "web", **override)
     with pytest.raises(Refused, match="start_service on web"):
-        site.plane.wishes.clear_override(BOT, "web", reason="test")
+        site.plane.overrides.clear_override(BOT, "web", reason="test")
 
 
 def test_a_service_override_does_not_move_a_caller_to_the_shared_budget(site):
     start(site, "caller: assistant, kind: scale_service, tier: auto")
     with pytest.raises(Refused, match="would bypass a rule"):
-        site.plane.wishes.put_override(BOT, "web", replicas=3, state=None, for_s=None, reason="test")
+        site.plane.overrides.put_override(BOT, "web", replicas=3, state=None, for_s=None, reason="test")
 
 
 def test_commands_that_are_no_proposals_obey_the_rules_of_their_caller(site):
@@ -196,7 +196,7 @@ def test_commands_that_are_no_proposals_obey_the_rules_of_their_caller(site):
         ("rollback_service", lambda: plane.components.rollout_control.command(BOT, "web", "abort")),
         ("deploy_service", lambda: plane.components.quarantining.clear(BOT, "web", reason="test")),
         ("scale_service", lambda: plane.handovers.hand_over(BOT, "web", to="native", reason="test")),
-        ("resolve_drift", lambda: plane.wishes.reassert(BOT, "web", reason="test")),
+        ("resolve_drift", lambda: plane.overrides.reassert(BOT, "web", reason="test")),
     ]:
         with pytest.raises(Refused, match=f"{kind} on .* is approval_required for assistant"):
             command()

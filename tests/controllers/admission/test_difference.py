@@ -35,7 +35,7 @@ def test_it_starts_as_it_last_ran_and_the_scale_waits_for_its_own_approval(bench
     assert override(bench, 5) == 2
     [asked] = bench.approvals()
     assert asked.request.kind == "scale_service"
-    bench.desk.grant(asked.seq, by="ann", reason="")
+    bench.approval_service.grant(asked.seq, by="ann", reason="")
     bench.settle_down()
     assert len(bench.substrate.instances("web")) == 5
 
@@ -57,7 +57,7 @@ def test_a_grant_does_not_start_a_count_that_has_been_forbidden_since(bench):
     stop_with_scaling(bench, "approval_required")
     override(bench, 9)
     bench.policy(policy("kind: scale_service, tier: forbidden"))
-    bench.desk.grant(bench.approvals()[0].seq, by="ann", reason="")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="ann", reason="")
     bench.settle_down()
     assert (len(bench.substrate.instances("web")), bench.approvals()[0].status) == (2, "voided")
 

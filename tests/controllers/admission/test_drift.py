@@ -19,7 +19,7 @@ HOLD_S = 1800
 
 
 @pytest.fixture
-def wishes(bench):
+def overrides(bench):
     bench.look()  # the first observation sets the baseline
     return OverrideOperations(bench.store, bench.files, bench.wakes)
 
@@ -39,7 +39,7 @@ def pass_time(bench, seconds):
         return
 
     def run(tx):
-        for change in tx.foreign.standing():
+        for change in tx.foreign.active():
             tx._session._ask(
                 b"UPDATE foreign_changes SET hold_until = hold_until - %d WHERE seq = %d"
                 % (seconds * 1_000_000, change.seq)
@@ -48,7 +48,7 @@ def pass_time(bench, seconds):
     bench.store.transact("backdate", run)
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_count_set_by_somebody_else_is_told_once_and_not_put_back(bench):
     bench.substrate.scaled("web", 5, by="joe")
     bench.settle_down(3)
@@ -66,12 +66,12 @@ def test_a_count_set_by_somebody_else_is_told_once_and_not_put_back(bench):
     assert notice.severity == "warning"
     assert "fleetwarden adopt web" in notice.summary
     assert "fleetwarden reassert web" in notice.summary
-    standing = bench.reconciler.standings()["web"]
+    standing = bench.reconciler.statuses()["web"]
     assert standing.code == "foreign_held"
     assert "fleetwarden reassert web" in standing.reason
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_held_count_is_put_back_when_its_hold_has_ended(bench):
     bench.substrate.scaled("web", 5)
     bench.look()
@@ -86,7 +86,7 @@ def test_a_held_count_is_put_back_when_its_hold_has_ended(bench):
     assert any("the hold period has ended" in told for told in bench.notices())
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_held_count_is_repaired_like_any_other(bench):
     bench.substrate.scaled("web", 3)
     bench.look()
@@ -97,7 +97,7 @@ def test_a_held_count_is_repaired_like_any_other(bench):
 
 
 @pytest.mark.parametrize("minutes", [1, 10_000])
-def test_a_stop_by_somebody_else_stays_until_a_person_says_so(bench, wishes, minutes):
+def test_a_stop_by_somebody_else_stays_until_a_person_says_so(bench, overrides, minutes):
     bench.substrate.stopped("web", by="joe")
     bench.look()
     pass_time(bench, minutes * 60)
@@ -105,15 +105,15 @@ def test_a_stop_by_somebody_else_stays_until_a_person_says_so(bench, wishes, min
     assert bench.substrate.presence("web") is Presence.STOPPED_BY_OTHER
     [one] = changes(bench)
     assert (one.field, one.before, one.after, one.hold_until) == (ForeignField.STATE, "running", "stopped", None)
-    wishes.reassert(local_admin(), "web", reason="a mistake")
+    overrides.reassert(local_admin(), "web", reason="a mistake")
     bench.settle_down(3)
     assert bench.substrate.instances("web") == {0: True, 1: True}
     assert len(changes(bench)) == 1
-    assert bench.reconciler.standings()["web"].code == "as_declared"
+    assert bench.reconciler.statuses()["web"].code == "as_declared"
 
 
 @pytest.mark.parametrize("ending", ["crash", "kill"])
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_crash_is_no_change_by_anybody(bench, ending):
     for index in (0, 1) if ending == "kill" else (1,):
         bench.substrate.crash("web", index)
@@ -122,23 +122,23 @@ def test_a_crash_is_no_change_by_anybody(bench, ending):
     assert bench.substrate.instances("web") == {0: True, 1: True}
 
 
-def test_an_adopted_count_is_what_is_asked_for_from_then_on(bench, wishes):
+def test_an_adopted_count_is_what_is_asked_for_from_then_on(bench, overrides):
     bench.substrate.scaled("web", 4)
     bench.look()
-    answer = wishes.adopt(local_admin(), "web", reason="right so")
+    answer = overrides.adopt(local_admin(), "web", reason="right so")
     assert [entry["state"] for entry in answer["changes"]] == ["adopted"]
     pass_time(bench, 10 * HOLD_S)
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 4
-    assert "adopted" in bench.reconciler.standings()["web"].reason
+    assert "adopted" in bench.reconciler.statuses()["web"].reason
     with pytest.raises(NotFound, match="no drift of"):
-        wishes.adopt(local_admin(), "web", reason="")
-    wishes.reassert(local_admin(), "web", reason="the files again")
+        overrides.adopt(local_admin(), "web", reason="")
+    overrides.reassert(local_admin(), "web", reason="the files again")
     bench.settle_down(2)
     assert len(bench.substrate.instances("web")) == 2
 
 
-def test_a_second_change_within_the_hold_pages_and_keeps_its_field_while_repairs_go_on(bench, wishes):
+def test_a_second_change_within_the_hold_pages_and_keeps_its_field_while_repairs_go_on(bench, overrides):
     bench.substrate.scaled("web", 5)
     bench.look()
     bench.substrate.scaled("web", 6)
@@ -149,16 +149,16 @@ def test_a_second_change_within_the_hold_pages_and_keeps_its_field_while_repairs
     assert second.pauses
     assert (first.status, second.status) == (ForeignState.REPLACED, ForeignState.HELD)
     assert [entry.severity for entry in entries(bench, "notice")][-2:] == ["critical", "warning"]
-    assert bench.reconciler.standings()["web"].code == "foreign_paused"
+    assert bench.reconciler.statuses()["web"].code == "foreign_paused"
     pass_time(bench, 100 * HOLD_S)  # a pause has no end of its own
     bench.settle_down(2)
     assert [decision.request.kind for decision in bench.decisions()] == ["restart_service"]
-    wishes.reassert(local_admin(), "web", reason="ours")
+    overrides.reassert(local_admin(), "web", reason="ours")
     bench.settle_down(5)
     assert bench.substrate.instances("web") == {0: True, 1: True}
 
 
-def test_another_version_set_by_somebody_else_stays(bench, wishes):
+def test_another_version_set_by_somebody_else_stays(bench, overrides):
     bench.substrate.deployed("web", "1")
     bench.look()  # a version that was never known is no change
     assert changes(bench) == []
@@ -169,7 +169,7 @@ def test_another_version_set_by_somebody_else_stays(bench, wishes):
     pass_time(bench, 10 * HOLD_S)
     bench.settle_down(2)
     assert bench.decisions() == []
-    wishes.adopt(local_admin(), "web", reason="")
+    overrides.adopt(local_admin(), "web", reason="")
     bench.settle_down(2)
     assert bench.decisions() == []
 
@@ -179,11 +179,11 @@ def test_a_version_is_no_longer_held_once_the_declared_one_runs_again(bench):
     for version in "1231":
         bench.substrate.deployed("web", version, by="ci")
         bench.look()
-    assert bench.store.read(lambda tx: tx.foreign.standing()) == []
-    assert (bench.reconciler.standings()["web"].code, bench.decisions()) == ("as_declared", [])
+    assert bench.store.read(lambda tx: tx.foreign.active()) == []
+    assert (bench.reconciler.statuses()["web"].code, bench.decisions()) == ("as_declared", [])
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_our_own_actions_are_nobody_elses(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))
     bench.settle_down(3)
@@ -193,7 +193,7 @@ def test_our_own_actions_are_nobody_elses(bench):
     assert changes(bench) == []
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_count_that_was_changed_right_after_our_own_action_is_found(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))
     bench.look()
@@ -205,7 +205,7 @@ def test_a_count_that_was_changed_right_after_our_own_action_is_found(bench):
     assert len(bench.substrate.instances("web")) == 2
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_what_somebody_else_set_as_it_is_asked_for_holds_nothing(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=3)))
     bench.substrate.scaled("web", 3)
@@ -217,7 +217,7 @@ def test_what_somebody_else_set_as_it_is_asked_for_holds_nothing(bench):
     assert len(bench.substrate.instances("web")) == 1
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_stop_that_somebody_else_takes_back_is_not_held_any_more(bench):
     bench.substrate.stopped("web")
     bench.settle_down(2)
@@ -228,7 +228,7 @@ def test_a_stop_that_somebody_else_takes_back_is_not_held_any_more(bench):
     assert bench.decisions() == []
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_where_we_only_look_nothing_is_held(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2, mode=Mode.OBSERVE)))
     bench.substrate.scaled("web", 7)
@@ -236,10 +236,10 @@ def test_where_we_only_look_nothing_is_held(bench):
     assert changes(bench) == []
 
 
-def test_an_operators_own_count_answers_what_somebody_else_set(bench, wishes):
+def test_an_operators_own_count_answers_what_somebody_else_set(bench, overrides):
     bench.substrate.scaled("web", 5)
     bench.look()
-    put = wishes.put_override(local_admin(), "web", replicas=3, state=None, for_s=None, reason="three are enough")
+    put = overrides.put_override(local_admin(), "web", replicas=3, state=None, for_s=None, reason="three are enough")
     bench.settle_down(3)
     assert len(bench.substrate.instances("web")) == 3
     [one] = changes(bench)
@@ -247,24 +247,24 @@ def test_an_operators_own_count_answers_what_somebody_else_set(bench, wishes):
 
 
 @pytest.mark.parametrize("end", ["expiry", "clear"])
-def test_a_timed_override_returns_to_the_earlier_count_if_none_is_declared(bench, wishes, end):
+def test_a_timed_override_returns_to_the_earlier_count_if_none_is_declared(bench, overrides, end):
     if end == "expiry" and bench.store.health().dialect != "sqlite":
         pytest.skip("PostgreSQL has its own clock")
     bench.files.declare(fleet=a_fleet(a_service("web", replicas_unmanaged=True)))
     bench.look()
     for count in (4, 0):
-        wishes.put_override(local_admin(), "web", replicas=count, state=None, for_s=600, reason="a trial")
+        overrides.put_override(local_admin(), "web", replicas=count, state=None, for_s=600, reason="a trial")
         bench.settle_down(3)
         assert len(bench.substrate.instances("web")) == count
     if end == "clear":
-        wishes.clear_override(local_admin(), "web", reason="")
+        overrides.clear_override(local_admin(), "web", reason="")
     else:
         bench.clock.advance(601)
     bench.settle_down(3)
     assert len(bench.substrate.instances("web")) == 2
 
 
-@pytest.mark.usefixtures("wishes")
+@pytest.mark.usefixtures("overrides")
 def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench):
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=4)))
     bench.look()
@@ -280,11 +280,11 @@ def test_a_change_between_the_decision_and_its_fence_is_not_undone_either(bench)
 
 
 @pytest.mark.parametrize("decision", ["adopt", "reassert"])
-def test_deciding_on_paused_drift_resolves_its_page(bench, wishes, decision):
+def test_deciding_on_paused_drift_resolves_its_page(bench, overrides, decision):
     for count in (5, 7):
         bench.substrate.scaled("web", count, by="joe")
         bench.settle_down(3)
-    getattr(wishes, decision)(local_admin(), "web", reason="reviewed")
+    getattr(overrides, decision)(local_admin(), "web", reason="reviewed")
     key = f"drift:C-{max(change.seq for change in changes(bench))}"
     assert alerts(bench.store, "drift") == [(key, False), (key, True)]
 
@@ -293,7 +293,7 @@ def test_a_pass_that_begins_while_another_commits_a_drift_does_not_revert_it(ben
     bench.look()
     bench.substrate.scaled("web", 5)
     fence, detector, collector = bench.fence(RECONCILER), bench.reconciler._drift, bench.reconciler._observations
-    judge, look, writing, begun = detector.judge, collector.look, Event(), Event()
+    judge, look, writing, begun = detector.judge, collector.observe, Event(), Event()
 
     def slow_write(*arguments):
         writing.set()
@@ -307,7 +307,7 @@ def test_a_pass_that_begins_while_another_commits_a_drift_does_not_revert_it(ben
 
     files = bench.files.current()
     monkeypatch.setattr(detector, "judge", slow_write)
-    monkeypatch.setattr(collector, "look", slow_observation)
+    monkeypatch.setattr(collector, "observe", slow_observation)
     with ThreadPoolExecutor(1) as pool:
         first = pool.submit(detector.run, files, look(list(files.fleet.services.values())).seen, fence)
         assert writing.wait(60)

@@ -95,12 +95,12 @@ def test_a_late_yes_is_refused_while_load_says_otherwise_and_taken_when_it_asks_
     world.load(40)
     world.round(60)
     with pytest.raises(Conflict, match=r"deadband|at_target") as told:
-        timed.desk.grant(approval.seq, by="ann", reason="fine")
+        timed.approval_service.grant(approval.seq, by="ann", reason="fine")
     assert told.value.code == "evidence_gone"
     assert timed.approvals()[0].votes == ()
     world.load(3)
     world.round(60)
-    timed.desk.grant(approval.seq, by="ann", reason="fine")
+    timed.approval_service.grant(approval.seq, by="ann", reason="fine")
     timed.settle_down(3)
     assert (world.count(), statuses(timed)) == (1, [ApprovalState.CLOSED])
 
@@ -109,14 +109,14 @@ def test_a_yes_is_refused_where_no_tick_has_looked_for_long(timed: Bench) -> Non
     world = asked(timed)
     timed.clock.advance(601)
     with pytest.raises(Conflict, match="no tick has recommended it since"):
-        timed.desk.grant(timed.approvals()[0].seq, by="ann", reason="fine")
+        timed.approval_service.grant(timed.approvals()[0].seq, by="ann", reason="fine")
     assert world.states() == ["proposed"]
 
 
 def test_what_was_granted_is_not_carried_out_once_its_evidence_is_gone(timed: Bench) -> None:
     world = asked(timed)
     timed.store.transact("freeze", lambda tx: tx.freezes.add(owner="ann", reason="lunch"))
-    timed.desk.grant(timed.approvals()[0].seq, by="ann", reason="fine")
+    timed.approval_service.grant(timed.approvals()[0].seq, by="ann", reason="fine")
     timed.look()
     world.load(40)
     world.tick(30)
@@ -168,14 +168,14 @@ def test_a_yes_takes_no_more_away_than_load_allows_by_now(timed: Bench) -> None:
     world.load(25)  # three would do, one would not
     world.round(60)
     with pytest.raises(Conflict, match="needs 3, not 1") as told:
-        timed.desk.grant(approval.seq, by="ann", reason="fine")
+        timed.approval_service.grant(approval.seq, by="ann", reason="fine")
     assert told.value.code == "evidence_gone"
     for _ in range(3):
         world.round(60)
     assert (world.states(), statuses(timed)) == (["proposed"], [ApprovalState.PENDING])  # it is asked in its time
     world.round(75)
     assert world.states() == ["superseded", "proposed"]
-    timed.desk.grant(timed.approvals()[0].seq, by="ann", reason="fine")
+    timed.approval_service.grant(timed.approvals()[0].seq, by="ann", reason="fine")
     timed.settle_down(3)
     assert (world.count(), statuses(timed)[0]) == (3, ApprovalState.SUPERSEDED)
 

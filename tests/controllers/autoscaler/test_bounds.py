@@ -47,11 +47,11 @@ def test_without_behavior_a_count_above_the_maximum_waits_for_a_sample(bench: Be
 def test_an_override_above_the_quota_is_refused_and_suspends_nothing(bench: Bench, unit: str, most: int) -> None:
     text = "services: [{name: web, scaling: {max: 6, signal: q, target: 10}" + unit + "}]"
     bench.files.declare(fleet=read_fleet(parse(text, "fleet.yml"), None, "/srv/fleet", "sha256:0", parsers=BUILT_IN))
-    wishes = OverrideOperations(bench.store, bench.files, bench.wakes)
+    overrides = OverrideOperations(bench.store, bench.files, bench.wakes)
     with pytest.raises(Refused, match=f"quota of {most} units"):
-        wishes.put_override(local_admin(), "web", replicas=most + 1, state=None, for_s=None, reason="sale")
-    assert not bench.store.read(lambda tx: tx.service_overrides.standing())
-    assert wishes.put_override(local_admin(), "web", replicas=most, state=None, for_s=None, reason="sale")
+        overrides.put_override(local_admin(), "web", replicas=most + 1, state=None, for_s=None, reason="sale")
+    assert not bench.store.read(lambda tx: tx.service_overrides.active())
+    assert overrides.put_override(local_admin(), "web", replicas=most, state=None, for_s=None, reason="sale")
 
 
 def test_a_reason_that_no_database_keeps_does_not_end_the_tick(bench: Bench) -> None:

@@ -76,7 +76,7 @@ def test_a_single_series_is_one_replica_unless_it_is_an_aggregate(bench, fields,
     world.signals.set("web", "q", value, series=1)
     world.round()
     assert world.count() == count
-    assert ("aggregated: true" in world.autoscaler.standing("web").reason) == (count == 4)
+    assert ("aggregated: true" in world.autoscaler.evaluation_of("web").reason) == (count == 4)
 
 
 @pytest.mark.parametrize(("aggregated", "count"), [(False, 4), (True, 1)])

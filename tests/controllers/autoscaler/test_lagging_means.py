@@ -43,7 +43,7 @@ def test_a_mean_that_predates_the_new_replicas_is_not_called_within_its_deadband
     for _ in range(5):
         site.signals.set("web", "mean_rps", 1.4)
         count = site.run(5, step=5)
-    assert (count, site.plane.autoscaling.standing("web").code) == (4, "warming")
+    assert (count, site.plane.autoscaling.evaluation_of("web").code) == (4, "warming")
 
 
 def test_a_proven_load_is_reached_in_several_steps_without_waiting_for_the_range(site):

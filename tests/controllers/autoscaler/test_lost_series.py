@@ -18,7 +18,7 @@ def test_a_total_of_fewer_series_shrinks_nothing_and_says_so(bench: Bench, resta
     for _ in range(4):
         world.tick()
         assert (world.code(), world.count()) == ("blocked_down", 5)
-    standing = world.autoscaler.standing("web")
+    standing = world.autoscaler.evaluation_of("web")
     assert standing is not None
     assert "2 series instead of 5" in standing.reason
     world.signals.set("web", "q", 20, series=5)

@@ -169,7 +169,7 @@ def test_a_count_that_the_autoscaler_has_overruled_does_not_return_without_the_b
             timed.substrate.scaled("web", by_hand, by="kubectl")
         world.load(40)
         world.round()
-    assert (world.count(), len(timed.store.read(lambda tx: tx.foreign.standing()))) == (4, 1)
+    assert (world.count(), len(timed.store.read(lambda tx: tx.foreign.active()))) == (4, 1)
     world.declare(msgspec.structs.replace(adopted, scaling=None, scaling_error=error))
     world.round()
     world.round()
@@ -184,7 +184,7 @@ def test_the_count_of_a_recreated_autoscaled_workload_is_no_drift(timed: Bench) 
     seen = ObservedService(name="web", observed_at=now, source="", status=ServiceStatus.UP, total=1, created_at=now - 1)
     detector = DriftDetector(timed.store, hold_s=600)
     timed.store.transact("judge", lambda tx: detector.judge(tx, files, {"web": seen}))
-    assert timed.store.read(lambda tx: (list(tx.foreign.standing()), tx.baselines.of("web").replicas)) == ([], 1)
+    assert timed.store.read(lambda tx: (list(tx.foreign.active()), tx.baselines.of("web").replicas)) == ([], 1)
 
 
 def test_status_names_why_the_count_that_the_autoscaler_asked_for_was_rejected(timed):

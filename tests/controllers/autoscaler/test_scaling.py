@@ -177,7 +177,7 @@ def test_a_person_is_asked_once_and_the_grant_carries_the_intent_out(bench: Benc
         world.round()
     [approval] = bench.approvals()
     assert (world.states(), world.code(), len(bench.decisions())) == (["proposed"], "intent_stands", 1)
-    bench.desk.grant(approval.seq, by="ann", reason="fine")
+    bench.approval_service.grant(approval.seq, by="ann", reason="fine")
     bench.settle_down(3)
     assert (world.count(), world.states()[0] in ("executed", "observed", "verified")) == (5, True)
     assert [approval.status for approval in bench.approvals()] == [ApprovalState.CLOSED]
@@ -188,7 +188,7 @@ def test_a_no_ends_the_intent_and_it_is_not_asked_again_before_the_cooldown(time
     world = Scaling(timed, policy=ASKING)
     world.load(45)
     world.round()
-    timed.desk.reject(timed.approvals()[0].seq, by="ann", reason="no")
+    timed.approval_service.reject(timed.approvals()[0].seq, by="ann", reason="no")
     assert world.states() == ["rejected"]
     world.round()
     assert (world.states(), world.code()) == (["rejected"], "skip_cooldown")
@@ -226,7 +226,7 @@ def test_what_policy_forbids_by_now_is_rejected_and_its_grant_voided(bench: Benc
     world = Scaling(bench, policy=ASKING)
     world.load(45)
     world.round()
-    bench.desk.grant(bench.approvals()[0].seq, by="ann", reason="fine")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="ann", reason="fine")
     world.declare(scaled(), policy=FORBIDDING)
     bench.settle_down()
     assert (world.count(), world.states()) == (2, ["rejected"])
@@ -350,14 +350,14 @@ def test_what_is_to_be_stopped_is_not_evaluated(bench: Bench) -> None:
     world = Scaling(bench, scaled(desired=DesiredState.STOPPED))
     world.load(99)
     world.tick()
-    told = world.autoscaler.standing("web")
+    told = world.autoscaler.evaluation_of("web")
     assert told is not None
     assert (told.code, told.reason, world.intents()) == ("skip_override", "its desired state is stopped", [])
     assert world.autoscaler.counts["skip_override"] == 1
     world.declare(scaled())
     override(bench, 3)
     world.tick()
-    told = world.autoscaler.standing("web")
+    told = world.autoscaler.evaluation_of("web")
     assert told is not None
     assert evaluation_view(told)["observe_only"] is False
     row = bench.store.read(lambda tx: tx.autoscale_rows.all())["web"]  # as reported by any other plane
@@ -370,7 +370,7 @@ def test_where_another_controller_writes_the_count_it_is_only_evaluated(bench: B
     world.load(99)
     for _ in range(3):
         world.round()
-    told = world.autoscaler.standing("web")
+    told = world.autoscaler.evaluation_of("web")
     assert told is not None
     assert (told.code, told.raw, world.intents(), bench.records()) == ("external", 10, [], [])
     assert evaluation_view(told)["observe_only"] is True
@@ -416,7 +416,7 @@ def test_a_persons_own_request_takes_the_place_of_the_question_and_of_its_intent
     world.tick()
     assert world.states() == ["proposed"]
     bench.policy(a_policy(tier))
-    seen = bench.sightings.look([scaled()]).seen["web"]
+    seen = bench.observations.observe([scaled()]).seen["web"]
     wish = a_request(
         scaled(), kind=Kind.SCALE, params={"replicas": 3}, source=Source.OPERATOR, requested_by="olga",
         observed_at=seen.observed_at,
@@ -431,7 +431,7 @@ def test_a_persons_own_request_takes_the_place_of_the_question_and_of_its_intent
 def test_a_service_without_a_block_is_not_evaluated(bench: Bench) -> None:
     world = Scaling(bench, a_service("web", replicas=3))
     world.tick()
-    assert world.autoscaler.standing("web") is None
+    assert world.autoscaler.evaluation_of("web") is None
     bench.settle_down()
     assert world.count() == 3
 
@@ -634,7 +634,7 @@ def test_a_source_that_fails_moves_nothing_says_so_and_restarts_go_on(bench: Ben
     world.signals.fail("prometheus does not answer")
     world.load(99)
     world.tick()
-    told = world.autoscaler.standing("web")
+    told = world.autoscaler.evaluation_of("web")
     assert told is not None
     assert (told.code, world.intents()) == ("skip_metrics", [])
     assert "prometheus does not answer" in told.reason
@@ -799,13 +799,13 @@ def test_two_autoscalers_that_read_the_same_revision_make_one_intent(bench: Benc
     other = Scaling(bench)  # it read revision 0 as well, and comes later
     service = bench.files.current().fleet.services["web"]
     mover = ScaleCandidate(service=service, row=0, current=2, desired=6, reason="scale_up", readings=(), targets=())
-    look = bench.sightings.look([service])
+    look = bench.observations.observe([service])
     [wish] = ProposalBuilder(bench.store, frozenset({""})).proposals([mover], look)
     late = msgspec.structs.replace(wish, expected_revision=0)
-    [answer] = other.desk.put([late], fence=bench.fence(CADENCE))
+    [answer] = other.approval_service.put([late], fence=bench.fence(CADENCE))
     assert (answer.answer, world.states()) == (WriteStatus.STALE, ["intent_accepted"])
     [wish] = ProposalBuilder(bench.store, frozenset({""})).proposals([mover], look)
-    [answer] = other.desk.put([wish], fence=bench.fence(CADENCE))
+    [answer] = other.approval_service.put([wish], fence=bench.fence(CADENCE))
     assert (answer.answer, world.states()) == (WriteStatus.ACCEPTED, ["superseded", "intent_accepted"])
 
 

@@ -165,14 +165,14 @@ def test_a_leader_judges_what_other_hosts_published_and_never_what_is_too_old(be
         holder="p2",
     )
     here = ObservationCollector(bench.store, [], max_age_s=20, published=published_elsewhere(HERE))
-    assert here.look([far]).seen == {}
+    assert here.observe([far]).seen == {}
     assert there.run() is True
-    seen = here.look([far]).seen["far"]
+    seen = here.observe([far]).seen["far"]
     assert seen.ready == 1
     assert there.run() is False
-    assert here.look([far]).seen["far"].observed_at > seen.observed_at
+    assert here.observe([far]).seen["far"].observed_at > seen.observed_at
     short = ObservationCollector(bench.store, [], max_age_s=0, published=published_elsewhere(HERE))
-    assert short.look([far]).seen == {}
+    assert short.observe([far]).seen == {}
 
 
 @pytest.mark.parametrize("moved", [False, True])

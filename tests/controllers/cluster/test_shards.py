@@ -239,7 +239,7 @@ def test_a_plane_leaves_the_pending_approvals_of_other_shards_alone(planes):
     planes.tick("configuration", "configuration", "fleet_autoscaler", "fleet_reconciler", planes=[a])
     assert a.store.read(lambda tx: tx.intents.latest(name)) == before
     [approval] = a.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-    b.desk.grant(approval.seq, by="operator", reason="")
+    b.approval_service.grant(approval.seq, by="operator", reason="")
     planes.tick("fleet_reconciler", "fleet_reconciler")
     planes.execute()
     assert len(planes.fake.instances(name)) == 2
@@ -300,7 +300,7 @@ def test_a_grant_survives_a_plane_that_has_not_yet_read_the_placement_of_its_ser
     a.tick("fleet_reconciler")
     a.tick("host_observer")
     [approval] = a.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING))
-    assert b.desk.grant(approval.seq, by="operator", reason="")[0] == "granted"
+    assert b.approval_service.grant(approval.seq, by="operator", reason="")[0] == "granted"
 
 
 def test_an_alert_reaches_the_owner_of_its_shard_by_name(planes):
@@ -308,7 +308,7 @@ def test_an_alert_reaches_the_owner_of_its_shard_by_name(planes):
     a.wakes.connect(b.wakes.heard, {}, ())
     b.tick("push")
     a.push.ended(max(share(b)))
-    a.push.told(min(share(b)))
+    a.push.alerted(min(share(b)))
     assert b.push.waiting() == {min(share(b))}
     assert (a.tick("push"), b.tick("push")) == (0, 1)
 
@@ -325,8 +325,8 @@ def test_shards_that_could_have_no_effect_are_refused(planes, settings, message)
 def test_the_host_observer_leaves_the_fleet_to_a_reconciler_that_runs_as_often(planes, interval_s, observed):
     plane = planes.add("a", FLEET_SHARDS="1", FLEET_RECONCILER_INTERVAL=interval_s)
     planes.tick("fleet_reconciler")
-    before = plane.sightings.last_of("s0").observed_at
+    before = plane.observations.last_of("s0").observed_at
     planes.clock.advance(10)
     planes.tick("host_observer")
-    assert (plane.sightings.last_of("s0").observed_at > before) is observed
+    assert (plane.observations.last_of("s0").observed_at > before) is observed
     assert plane.store.read(lambda tx: tx.hosts.all())[0].looked_at > before

@@ -90,7 +90,7 @@ def test_ordinary_fences_overlap(bench, race):
 
 def test_grants_are_serialised(bench, race):
     for admission in admit(bench, ["a", "b"], a_policy(Tier.APPROVAL_REQUIRED)):
-        bench.desk.grant(admission.approval.seq, by="ada", reason="go")
+        bench.approval_service.grant(admission.approval.seq, by="ada", reason="go")
     bench.look()
     bench.worker.run()
     assert (race.run(bench), race.overlapped) == ([OutboxState.SUCCEEDED] * 2, False)

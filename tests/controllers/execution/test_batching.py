@@ -50,7 +50,7 @@ def executor_on(bench, store, actuator=None, **more):
         bench.clock,
         store,
         bench.files,
-        bench.sightings,
+        bench.observations,
         {"": actuator or bench.substrate},
         DryRunActuator(bench.clock),
         bench.wakes,

@@ -55,7 +55,7 @@ def test_a_granted_action_that_missed_its_start_window_keeps_its_grant(bench):
     slow_commits(bench, 1)
     bench.substrate.crash("web", 1)
     bench.look()
-    bench.desk.grant(bench.approvals()[0].seq, by="ann", reason="")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="ann", reason="")
     run(bench)
     assert ([approval.status for approval in bench.approvals()], bench.calls()) == (["closed"], 1)
 
@@ -80,7 +80,7 @@ def test_an_unreachable_substrate_uses_no_budget_and_causes_no_backoff(bench):
     bench.substrate.actuate = unreachable
     bench.substrate.crash("web", 1)
     run(bench, 70)  # beyond the first authorisation's lifetime
-    assert "cannot reach the engine" in bench.reconciler.standing("web").reason
+    assert "cannot reach the engine" in bench.reconciler.status_of("web").reason
     bench.substrate.actuate = actuate
     run(bench)
     assert [execution.state for execution in bench.executions()] == ["executed"]

@@ -63,7 +63,7 @@ def test_files_that_cannot_be_read_lose_no_grant(bench: Bench) -> None:
     bench.substrate.crash("web", 0)
     bench.look()
     break_files(bench)
-    bench.desk.grant(bench.approvals()[0].seq, by="ada", reason="")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="ada", reason="")
     assert bench.approvals()[0].status is ApprovalState.GRANTED
     mend_files(bench)
     bench.settle_down()
@@ -76,7 +76,7 @@ def test_a_service_whose_state_is_unknown_for_a_moment_loses_no_grant(bench: Ben
     bench.substrate.crash("web", 0)
     bench.look()
     bench.substrate.blurred.add("web")
-    bench.desk.grant(bench.approvals()[0].seq, by="ada", reason="")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="ada", reason="")
     bench.settle_down()
     assert bench.approvals()[0].status is ApprovalState.GRANTED
     bench.substrate.blurred.clear()
@@ -101,14 +101,14 @@ def test_a_service_that_is_no_longer_live_is_not_touched(bench: Bench, mode: Mod
 
 def test_a_declaration_that_changes_between_look_and_fence_is_looked_at_anew(prepared: Bench) -> None:
     service = prepared.files.current().fleet.services["web"]
-    look_at = prepared.sightings.look_at
+    observe_one = prepared.observations.observe_one
 
     def slowly(one):
-        seen = look_at(one)
+        seen = observe_one(one)
         prepared.files.declare_service(msgspec.structs.replace(service, version="2"))
         return seen
 
-    prepared.sightings.look_at = slowly  # type: ignore[method-assign]
+    prepared.observations.observe_one = slowly  # type: ignore[method-assign]
     prepared.act()
     assert prepared.records()[0].state is OutboxState.PREPARED
     wait(prepared)
@@ -122,8 +122,8 @@ def test_an_observer_that_breaks_blinds_nobody_else(bench: Bench) -> None:
             raise KeyError("a plug-in with a fault")
 
     broken = Broken(bench.clock, "process")
-    sightings = ObservationCollector(bench.store, [broken, bench.substrate], max_age_s=60)
-    look = sightings.look([*bench.files.current().fleet.services.values(), a_service("db", process=True)])
+    observations = ObservationCollector(bench.store, [broken, bench.substrate], max_age_s=60)
+    look = observations.observe([*bench.files.current().fleet.services.values(), a_service("db", process=True)])
     assert set(look.seen) == {"web"}
     assert "a plug-in with a fault" in look.failed[broken.name]
 

@@ -347,7 +347,7 @@ def test_ended_tokens_freezes_and_stale_samples_are_deleted(bench, tmp_path):
 
     bench.store.transact("fill", fill)
     bench.clock.advance(1)
-    bench.store.transact("notify", lambda tx: [tx.freezes.told(freeze.seq) for freeze in tx.freezes.ended()])
+    bench.store.transact("notify", lambda tx: [tx.freezes.record_expiry(freeze.seq) for freeze in tx.freezes.ended()])
     prune_all(bench, tmp_path)
     tokens, freezes, samples = bench.store.read(
         lambda tx: (tx.tokens.all(), tx.freezes.list(Page()), tx.pushed.page(["web"], None, 9))

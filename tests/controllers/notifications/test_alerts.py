@@ -4,7 +4,7 @@ import pytest
 
 from fleetwarden.controllers.notifications.delivery import KEPT, NotificationSender
 from fleetwarden.domain.errors import Retryable
-from fleetwarden.domain.notices import Act, Notice, Told, approval_notice
+from fleetwarden.domain.notices import Act, Notice, NoticeCode, approval_notice
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.parser import Route
 from fleetwarden.ports.notices import MessageRejected
@@ -111,10 +111,10 @@ def test_repeats_of_an_error_share_a_key(sqlite):
 def test_an_incident_pages_in_place_of_the_notices_about_its_services_health(sqlite, monkeypatch):
     monkeypatch.setattr(StoredIncidents, "covering", lambda _, names: {"web"} & set(names))
     world = World(sqlite.open(), EVERYTHING)
-    failing, healthy = Told.ALERT_ON_FAILING_SERVICE, Told.ALERT_ON_HEALTHY_SERVICE
+    failing, healthy = NoticeCode.ALERT_ON_FAILING_SERVICE, NoticeCode.ALERT_ON_HEALTHY_SERVICE
     told = [
         (NoticeKind.ALERT, failing, "web"),
-        (NoticeKind.BREAK_GLASS, Told.BREAK_GLASS_USED, "web"),
+        (NoticeKind.BREAK_GLASS, NoticeCode.BREAK_GLASS_USED, "web"),
         (NoticeKind.ALERT, failing, "api"),
         (NoticeKind.ALERT, healthy, "web"),
     ]
@@ -122,7 +122,7 @@ def test_an_incident_pages_in_place_of_the_notices_about_its_services_health(sql
         notify(world, Notice(kind=kind, reason=code.of(), actor="gate", subject=subject, severity="critical"))
     world.step()
     heard = [(message.fields["code"], message.severity) for _, message in world.channel.got]
-    assert heard == [(failing, "warning"), (Told.BREAK_GLASS_USED, "critical"), (failing, "critical")]
+    assert heard == [(failing, "warning"), (NoticeCode.BREAK_GLASS_USED, "critical"), (failing, "critical")]
     run(world, sqlite.clock, 62, 31)
     assert (world.channel.got[-1][1].fields["code"], world.channel.got[-1][1].severity) == (healthy, "critical")
 
@@ -131,7 +131,9 @@ def test_routes_select_by_kind_and_stored_messages_keep_the_released_kind(sqlite
     world = World(sqlite.open(), Route(to=("oncall",), kind=("approval",)))
     notify(
         world,
-        approval_notice("A-7", Told.APPROVAL_REQUESTED.of(action=Act.THE_RESTART.of(), why="it hangs"), "gate", "web"),
+        approval_notice(
+            "A-7", NoticeCode.APPROVAL_REQUESTED.of(action=Act.THE_RESTART.of(), why="it hangs"), "gate", "web"
+        ),
     )
     world.tell("web: the restart failed", notification="action")
     run(world, sqlite.clock, 62, 31)

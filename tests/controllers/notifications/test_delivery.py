@@ -232,7 +232,7 @@ def test_thousands_of_notices_are_a_bounded_number_of_messages(sqlite: Database)
 
 
 def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store) -> None:
-    class Told:
+    class NoticeCode:
         name = "told"
 
         def notify(self, _: object) -> bool:
@@ -240,7 +240,7 @@ def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store
 
     world = World(store, Route(to=("oncall",)))
     world.tell("old news", severity="critical")
-    NotificationRelay(store, Told()).run()
+    NotificationRelay(store, NoticeCode()).run()
     as_released = {
         key: value for key, value in world.store.read(lambda tx: tx.facts.get(CURSOR)).items() if key != "origin"
     }

@@ -191,7 +191,7 @@ def test_a_plane_that_lost_its_lease_opens_nothing(bench: Bench) -> None:
     fence = bench.fence("fleet_reconciler")
     bench.store.transact("lease", lambda tx: tx.leases.release(fence))
     crash(bench, "a", "b", "c")
-    look = bench.sightings.look(list(fleet.services.values()))
+    look = bench.observations.observe(list(fleet.services.values()))
     with pytest.raises(Fenced):
         bench.reconciler._condition.run(fleet, look, fence)
     assert FLEET not in bench.store.read(known_storms).open

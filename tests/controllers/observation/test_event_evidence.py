@@ -23,7 +23,7 @@ def unseen(sqlite: Database) -> Bench:
     """A fleet without observers, on a manual clock."""
     made = Bench(sqlite.open(), sqlite.clock)
     made.substrate.boot("web", 2)
-    made.sightings.observers = ()
+    made.observations.observers = ()
     return made
 
 
@@ -40,7 +40,7 @@ def over(bench: Bench, begun: FleetEvent) -> FleetEvent:
 
 
 def told(bench: Bench) -> ObservedService | None:
-    return bench.sightings.look_at(bench.files.current().fleet.services["web"])
+    return bench.observations.observe_one(bench.files.current().fleet.services["web"])
 
 
 def status(bench: Bench) -> str | None:
@@ -87,7 +87,7 @@ def test_what_is_no_outage_and_what_is_about_nothing_says_nothing(unseen: Bench)
 
 def test_whoever_looks_outranks_an_alert_old_or_new(unseen: Bench) -> None:
     tell(unseen, firing(unseen, ago_s=1200))
-    unseen.sightings.observers = (unseen.substrate,)
+    unseen.observations.observers = (unseen.substrate,)
     assert status(unseen) == "up"
     tell(unseen, firing(unseen, fingerprint="new"))
     assert status(unseen) == "up"
@@ -96,7 +96,7 @@ def test_whoever_looks_outranks_an_alert_old_or_new(unseen: Bench) -> None:
 
 
 def test_where_an_observer_is_blind_events_do_not_take_its_place(unseen: Bench) -> None:
-    unseen.sightings.observers = (unseen.substrate,)
+    unseen.observations.observers = (unseen.substrate,)
     unseen.substrate.failing = "its engine does not answer"
     tell(unseen, firing(unseen))
     assert status(unseen) is None
@@ -119,7 +119,7 @@ def test_a_restart_that_is_granted_five_minutes_after_the_alert_runs(unseen: Ben
     unseen.settle_down()
     [approval] = unseen.approvals()
     unseen.clock.advance(300)
-    unseen.desk.grant(approval.seq, by="ada", reason="")
+    unseen.approval_service.grant(approval.seq, by="ada", reason="")
     unseen.settle_down()
     assert unseen.calls() == 1
 
@@ -130,7 +130,7 @@ def test_a_grant_says_that_it_cannot_run_without_an_observation(unseen: Bench) -
     unseen.clock.advance(13 * 3600 - 10)
     unseen.settle_down()
     unseen.clock.advance(20)
-    _, _, message = unseen.desk.grant(unseen.approvals()[0].seq, by="ada", reason="")
+    _, _, message = unseen.approval_service.grant(unseen.approvals()[0].seq, by="ada", reason="")
     assert message == "A-1 is granted; deferred: web cannot be observed now"
 
 

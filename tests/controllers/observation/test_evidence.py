@@ -31,12 +31,12 @@ class Shifted:
 @pytest.mark.parametrize("shift_s", [-61, 1, 3600])
 def test_an_answer_that_is_too_old_or_dated_ahead_is_no_evidence(bench: Bench, shift_s: int) -> None:
     bench.substrate.crash("web", 1)
-    sightings = ObservationCollector(bench.store, [Shifted(bench, shift_s * SECOND)], max_age_s=60)
-    assert sightings.look(list(bench.files.current().fleet.services.values())).seen == {}
+    observations = ObservationCollector(bench.store, [Shifted(bench, shift_s * SECOND)], max_age_s=60)
+    assert observations.observe(list(bench.files.current().fleet.services.values())).seen == {}
 
 
 def test_an_answer_nobody_asked_for_is_left_out(bench: Bench) -> None:
-    look = ObservationCollector(bench.store, [Shifted(bench, 0, also="other")], max_age_s=60).look(
+    look = ObservationCollector(bench.store, [Shifted(bench, 0, also="other")], max_age_s=60).observe(
         list(bench.files.current().fleet.services.values())
     )
     assert set(look.seen) == {"web"}

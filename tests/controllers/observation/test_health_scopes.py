@@ -26,10 +26,10 @@ def two(bench: Bench) -> Bench:
     processes.boot("proc")
     bench.processes = processes  # type: ignore[attr-defined]
     bench.files.declare(fleet=a_fleet(a_service("web", replicas=2), a_service("proc", process=True)))
-    bench.sightings = bench.reconciler._observations = ObservationCollector(
+    bench.observations = bench.reconciler._observations = ObservationCollector(
         bench.store, [bench.substrate, processes], max_age_s=60
     )
-    bench.executor._observations = bench.desk._observations = bench.sightings
+    bench.executor._observations = bench.approval_service._observations = bench.observations
     bench.executor._actuators["process"] = processes
     bench.reconciler._acting = frozenset({"", "process"})
     return bench
@@ -49,7 +49,7 @@ def test_a_blind_observer_holds_its_own_services_only(two: Bench) -> None:
     assert (report.status, [record.request.target for record in two.records()]) == ("partial", ["web"])
     assert report.evidence is not None
     assert report.evidence["status"] == "partial"
-    standing = two.reconciler.standings()["proc"]
+    standing = two.reconciler.statuses()["proc"]
     assert (standing.code, "fake-process cannot be observed" in standing.reason) == ("not_ready", True)
     two.act()
     assert two.substrate.instances("web") == {0: True, 1: True}
@@ -86,7 +86,7 @@ def test_grants_of_a_scope_that_is_not_healthy_are_neither_drained_nor_carried_o
     processes.crash("proc", 0)
     two.look()
     [approval] = two.approvals()
-    two.desk.grant(approval.seq, by="ada", reason="yes")
+    two.approval_service.grant(approval.seq, by="ada", reason="yes")
     blind(two, "socket closed")
     assert two.look().drained == 0
     blind(two, "")
@@ -154,10 +154,10 @@ def test_an_injected_envelope_that_is_old_or_fails_counts_as_unavailable(bench: 
 def timed(two: Bench) -> Bench:
     """`two`, with observers that are timed."""
     processes: FakeSubstrate = two.processes  # type: ignore[attr-defined]
-    two.sightings = two.reconciler._observations = ObservationCollector(
+    two.observations = two.reconciler._observations = ObservationCollector(
         two.store, [two.substrate, processes], max_age_s=60, clock=two.clock, slow_s=5
     )
-    two.executor._observations = two.desk._observations = two.sightings
+    two.executor._observations = two.approval_service._observations = two.observations
     return two
 
 
@@ -172,7 +172,7 @@ def test_a_slow_observer_holds_its_own_services_until_it_answers_in_time(timed: 
     one = told.dependencies["observer:fake-process"]
     assert (told.status, one.status, one.error_class) == ("degraded", "degraded", "slow")
     assert "took 11 s, more than 10 s" in one.diagnostics[0]
-    assert "observer:fake-process is degraded" in timed.reconciler.standings()["proc"].reason
+    assert "observer:fake-process is degraded" in timed.reconciler.statuses()["proc"].reason
     timed.act()
     assert timed.substrate.instances("web") == {0: True, 1: True}
     processes._at = lambda _: None

@@ -23,8 +23,8 @@ def titles(world):
     faults = FaultRecorder(
         bench.store,
         bench.files,
-        statuses=bench.reconciler.standings,
-        seen=bench.sightings.last,
+        statuses=bench.reconciler.statuses,
+        seen=bench.observations.last,
         lease=lambda: bench.fence(CADENCE),
         captures=CaptureCollector({"": bench.substrate}),
         acting=frozenset({""}),

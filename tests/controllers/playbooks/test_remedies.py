@@ -50,7 +50,7 @@ class World(Watched):
             self.bench.watch()
 
     def grant(self):
-        self.bench.desk.grant(self.bench.approvals()[0].seq, by="ada", reason="")
+        self.bench.approval_service.grant(self.bench.approvals()[0].seq, by="ada", reason="")
         self.wait(40)
 
     def status(self, seq):
@@ -246,7 +246,7 @@ def test_an_approval_that_expires_fails_the_playbook(world):
     world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED, approval_expires_s=60))
     seq = world.fire(RESTART)
     world.wait(80)
-    world.bench.desk.expire_due()
+    world.bench.approval_service.expire_due()
     world.wait(20)
     assert (world.status(seq), world.remedies()) == ("failed", [])
 
@@ -322,7 +322,7 @@ def test_scaling_never_replaces_the_override_of_a_person(world, when):
     if when == "before the grant":
         world.override(replicas=2)
         world.grant()
-    [override] = world.bench.store.read(lambda tx: tx.service_overrides.standing())
+    [override] = world.bench.store.read(lambda tx: tx.service_overrides.active())
     assert (override.reason, world.count(), world.status(seq)) == ("mine", 2, "failed")
     assert "a playbook never replaces that" in reports(world.ward)[-1][1]
 

@@ -38,7 +38,7 @@ class Ward:
         self.entries, self.written = entries, written or {}
         self.watched = WatchStatus.SUCCESS  # what the watch over an action comes to
         steps = PlaybookSteps(
-            bench.store, bench.files, bench.sightings, bench.gate, bench.reconciler._deferrals,
+            bench.store, bench.files, bench.observations, bench.gate, bench.reconciler._deferrals,
             lambda request, service: None, acting=frozenset({""}),
         )  # fmt: skip
         self.triage = PlaybookRunner(
@@ -46,7 +46,7 @@ class Ward:
         )
         handlers = {
             TRIAGE: self.triage.handle,
-            WORK_KIND: bench.readiness.gated(bench.desk.carry_out),
+            WORK_KIND: bench.readiness.gated(bench.approval_service.carry_out),
         }
         self.worker = Worker(bench.store, handlers, holder="p1", lease_s=60.0)
 
@@ -155,7 +155,7 @@ def test_what_policy_asks_a_person_about_waits_for_one_and_runs_once_granted(war
     assert ward.event(seq).remediation_status == "escalated"
     assert ward.waits() == [(Kind.RESTART, "shop")]
     [asked] = ward.bench.approvals()
-    ward.bench.desk.grant(asked.seq, by="ada", reason="yes")
+    ward.bench.approval_service.grant(asked.seq, by="ada", reason="yes")
     ward.bench.look()
     ward.step()
     assert ward.bench.calls() == 1
@@ -200,7 +200,7 @@ def test_what_is_put_before_a_person_is_what_the_service_needs_and_its_grant_is_
     [asked] = ward.bench.approvals()
     assert dict(asked.request.params) == {"replica": 1}
     ward.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
-    ward.bench.desk.grant(asked.seq, by="ada", reason="yes")
+    ward.bench.approval_service.grant(asked.seq, by="ada", reason="yes")
     ward.bench.look()
     ward.step()
     assert ward.bench.calls() == 1
@@ -220,7 +220,7 @@ def test_what_is_not_to_run_or_not_ours_to_touch_is_left_alone(ward: Ward, given
 
 def test_what_nobody_can_see_is_waited_for_and_never_acted_upon(ward: Ward) -> None:
     ward.bench.substrate.crash("shop", 0)
-    ward.bench.sightings.observers = (Blind(),)
+    ward.bench.observations.observers = (Blind(),)
     seq = ward.told()
     ward.step()
     assert ward.came_to(seq) == [("triage", "answered")]
@@ -266,16 +266,16 @@ def test_a_step_that_somebody_else_took_over_meanwhile_asks_for_nothing(
     def claim(holder: str) -> Sequence[WorkItem]:
         return ward.bench.store.transact("claim", lambda tx: tx.work.claim(holder, [TRIAGE], 1, 1))  # expires at once
 
-    look_at = ward.bench.sightings.look_at
+    observe_one = ward.bench.observations.observe_one
 
     def slow(service: Service) -> ObservedService | None:
-        seen = look_at(service)
+        seen = observe_one(service)
         if ward.came_to(seq)[-1] == ("confirm", "confirmed"):
             ward.bench.clock.advance(1)
             assert claim("p2")
         return seen
 
-    monkeypatch.setattr(ward.bench.sightings, "look_at", slow)
+    monkeypatch.setattr(ward.bench.observations, "observe_one", slow)
     [item] = claim("p1")
     with pytest.raises(Fenced):
         ward.triage.handle(item)
@@ -350,7 +350,7 @@ def test_pressure_never_acts_people_are_told_and_asked_to_look_into_it(ward: War
     assert ward.waits() == [(Kind.INVESTIGATE, "shop")]
     assert any("the disk is 97 % full" in notice for notice in ward.bench.notices())
     [asked] = ward.bench.approvals()
-    ward.bench.desk.grant(asked.seq, by="ada", reason="on it")
+    ward.bench.approval_service.grant(asked.seq, by="ada", reason="on it")
     ward.bench.look()
     ward.step()
     assert ward.bench.approvals()[0].status is ApprovalState.CLOSED
@@ -386,7 +386,7 @@ def test_the_third_failure_in_a_row_is_put_before_a_person_once(ward: Ward) -> N
     [gap] = [approval for approval in ward.bench.approvals() if approval.request.kind == Kind.FAILURE_GAP]
     linked = [seq for seq in numbers if gap.id in str(ward.event(seq).remediation_log)]
     assert len(linked) >= 1
-    ward.bench.desk.grant(gap.seq, by="ada", reason="on it")
+    ward.bench.approval_service.grant(gap.seq, by="ada", reason="on it")
     ward.bench.look()
     ward.step()
     assert ward.bench.calls() == 0
@@ -539,7 +539,7 @@ def test_a_watch_that_another_took_the_place_of_counts_as_that_one(ward: Ward) -
 
 def test_what_it_depends_on_is_looked_at_anew_and_waited_for(ward: Ward) -> None:
     ward.bench.files.declare(fleet=a_fleet(a_service("shop", depends_on=("db",)), a_service("db")))
-    ward.bench.sightings.look([a_service("db")])  # it was healthy at its last observation
+    ward.bench.observations.observe([a_service("db")])  # it was healthy at its last observation
     ward.bench.substrate.crash("shop", 0)
     ward.bench.substrate.crash("db", 0)
     seq = ward.told()
@@ -560,7 +560,7 @@ def test_a_playbook_in_python_is_told_what_was_last_seen(ward: Ward) -> None:
 
     ward.entries, ward.written = (PlaybookEntry(name="mine", on=("alertmanager",)),), {"mine": written}
     ward.bench.substrate.crash("shop", 0)
-    ward.bench.sightings.look([a_service("shop")])
+    ward.bench.observations.observe([a_service("shop")])
     ward.told()
     ward.step()
     assert told == ["down"]

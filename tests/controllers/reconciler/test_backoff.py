@@ -105,7 +105,7 @@ def test_what_is_held_says_until_when_and_leaves_no_decision(broken: Bench) -> N
     for _ in range(4):
         broken.look()
     report = broken.look()
-    standing = broken.reconciler.standings()["lone"]
+    standing = broken.reconciler.statuses()["lone"]
     last = max(execution.at for execution in broken.executions())
     assert (standing.code, standing.until) == ("backing_off", last + int(INTERVAL_S * SECOND))
     assert str(rfc3339(standing.until)) in standing.reason
@@ -175,7 +175,7 @@ def test_another_dead_instance_of_the_service_does_not_wait_behind_one_that_is_l
     assert once(bench) == 1
     assert bench.substrate.instances("web") == {0: False, 1: True, 2: True}
     assert once(bench) == 0  # a success of another replica says nothing about this one
-    assert bench.reconciler.standings()["web"].code == "backing_off"
+    assert bench.reconciler.statuses()["web"].code == "backing_off"
 
 
 # ------------------------------------------------------------------------------------------------ dependencies
@@ -192,8 +192,8 @@ def test_a_service_waits_for_what_it_depends_on_and_says_so(chain: Bench) -> Non
     chain.substrate.crash("web", 0)
     report = chain.look()
     assert (report.proposed, report.held) == (1, 1)
-    assert chain.reconciler.standings()["web"].code == "waits_for"
-    assert "db, which is down" in chain.reconciler.standings()["web"].reason
+    assert chain.reconciler.statuses()["web"].code == "waits_for"
+    assert "db, which is down" in chain.reconciler.statuses()["web"].reason
     chain.act()
     chain.settle_down(2)
     assert chain.substrate.instances("web") == {0: True, 1: True}
@@ -206,7 +206,7 @@ def test_a_service_waits_while_its_dependency_is_under_repair(chain: Bench) -> N
     chain.substrate.revive("db", 0)
     chain.substrate.crash("web", 0)
     chain.look()
-    assert "db, which is under repair (X-" in chain.reconciler.standings()["web"].reason
+    assert "db, which is under repair (X-" in chain.reconciler.statuses()["web"].reason
     chain.settle_down(2)
     assert chain.substrate.instances("web") == {0: True, 1: True}
 
@@ -281,8 +281,8 @@ def test_a_targeted_pass_acts_on_its_services_alone(bench: Bench) -> None:
     assert report is not None
     assert (report.targets, report.services, len(report.prepared)) == (("web",), 1, 1)
     assert [record.request.target for record in bench.records()] == ["web"]
-    assert bench.reconciler.standings()["web"].code == "prepared"
-    assert bench.reconciler.standings()["api"].code == "as_declared"
+    assert bench.reconciler.statuses()["web"].code == "prepared"
+    assert bench.reconciler.statuses()["api"].code == "as_declared"
     bench.settle_down(2)
     assert [record.request.kind for record in bench.records()] == [Kind.RESTART, Kind.RESTART]
 
@@ -328,7 +328,7 @@ def asked_and_rejected(bench: Bench, hold_s: float) -> None:
     bench.substrate.crash("web", 0)
     bench.look()
     [asked] = bench.store.read(lambda tx: tx.approvals.list(Page(state="pending")))
-    bench.desk.reject(asked.seq, by="ada", reason="not now")
+    bench.approval_service.reject(asked.seq, by="ada", reason="not now")
 
 
 def waiting(bench: Bench) -> int:
@@ -343,7 +343,7 @@ def test_what_a_person_rejected_is_not_asked_again_at_once(sqlite: Database) -> 
     bench.look()
     assert waiting(bench) == 0
     assert len(bench.store.read(lambda tx: tx.decisions.list(Page()))) == decisions
-    held = bench.reconciler.standings().get("web")
+    held = bench.reconciler.statuses().get("web")
     assert held is not None
     assert "was rejected by ada: not proposed again before" in held.reason
     sqlite.clock.advance(2)

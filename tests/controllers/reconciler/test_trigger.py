@@ -107,7 +107,7 @@ def test_a_dependant_is_repaired_once_its_dependency_is(bench: Bench, push: Reco
         bench.substrate.crash(name, 0)
     push.ended("api")
     assert work_off(bench, push) == ["db", "api"]
-    assert {bench.reconciler.standing(name).code for name in ("api", "db")} == {"as_declared"}
+    assert {bench.reconciler.status_of(name).code for name in ("api", "db")} == {"as_declared"}
 
 
 def test_a_dependency_stops_after_its_dependant(bench: Bench, push: ReconcileTrigger) -> None:
@@ -133,7 +133,7 @@ def test_a_grant_is_executed_without_a_full_pass(bench: Bench, push: ReconcileTr
     bench.substrate.crash("db", 0)
     push.ended("db")
     assert work_off(bench, push) == []
-    bench.desk.grant(bench.approvals()[0].seq, by="operator", reason="")
+    bench.approval_service.grant(bench.approvals()[0].seq, by="operator", reason="")
     assert work_off(bench, push) == ["db"]
 
 
@@ -149,13 +149,13 @@ def test_a_targeted_pass_withdraws_only_its_own_obsolete_approvals(bench: Bench,
 
 
 def test_a_slow_full_pass_keeps_the_status_from_a_later_targeted_one(bench: Bench, push: ReconcileTrigger) -> None:
-    review = bench.desk.review
+    review = bench.approval_service.review
 
     def overtaken(*arguments) -> None:
-        bench.desk.review = review
+        bench.approval_service.review = review
         bench.substrate.crash("db", 0)
         bench.reconciler.run_for({"db"}, bench.fence(RECONCILER))
 
-    bench.desk.review = overtaken
+    bench.approval_service.review = overtaken
     bench.look()
-    assert bench.reconciler.standing("db").code == "prepared"
+    assert bench.reconciler.status_of("db").code == "prepared"

@@ -135,7 +135,7 @@ def test_the_planes_own_queue_scales_its_worker_and_nobody_else(tmp_path: Path) 
         plane.tick("fleet_reconciler")
         report: Any = plane.tick("fleet_autoscaler")
         assert [(verdict.service, verdict.desired) for verdict in report.verdicts] == [("worker", 3)]
-        assert plane.autoscaling.standing("other").code == "skip_metrics"  # type: ignore[union-attr]
+        assert plane.autoscaling.evaluation_of("other").code == "skip_metrics"  # type: ignore[union-attr]
     finally:
         plane.stop()
 

@@ -105,7 +105,7 @@ def test_a_deploy_waits_for_a_person_while_repairs_go_on_in_the_version_that_run
     rolling.settle_down()
     assert rolling.substrate.instances("web") == {0: True, 1: True}
     assert rolling.substrate.versions("web") == {0: "1.0", 1: "1.0"}
-    rolling.desk.grant(approval.seq, by="ada", reason="go")
+    rolling.approval_service.grant(approval.seq, by="ada", reason="go")
     rolling.settle_down()
     assert rolling.substrate.versions("web") == {0: "1.1", 1: "1.1"}
 
@@ -167,9 +167,9 @@ def test_a_rollback_that_ends_during_a_pass_leads_to_no_deploy_decision(rolling_
         monkeypatch.undo()
         assert ask(rolling, Kind.ROLLBACK, "1.0").state is OutboxState.SUCCEEDED
         rolling.clock.advance(1)
-        return observations.look(services)
+        return observations.observe(services)
 
-    monkeypatch.setattr(observations, "look", look_after_a_rollback)
+    monkeypatch.setattr(observations, "observe", look_after_a_rollback)
     rolling.look()
     decisions = rolling.store.read(lambda tx: tx.decisions.list(Page()))
     assert [decision.request.kind for decision in decisions] == [Kind.ROLLBACK, Kind.DEPLOY]
@@ -182,7 +182,7 @@ def test_what_a_person_rolled_back_is_not_deployed_again_until_another_version_i
     calls = rolling.calls()
     rolling.settle_down()
     assert (rolling.calls(), rolling.substrate.versions("web")) == (calls, {0: "1.0", 1: "1.0"})
-    standing = rolling.reconciler.standings()["web"]
+    standing = rolling.reconciler.statuses()["web"]
     assert standing.code == "version_rolled_back"
     assert standing.reason.startswith("version 1.1 was rolled back to 1.0 (X-")
     declare(rolling, "1.2")
@@ -200,7 +200,7 @@ def test_a_person_who_deploys_it_again_ends_that(rolling: Bench) -> None:
     ask(rolling, Kind.ROLLBACK, "1.0")
     assert ask(rolling, Kind.DEPLOY, "1.1").state is OutboxState.SUCCEEDED
     rolling.settle_down()
-    assert rolling.reconciler.standings()["web"].code == "as_declared"
+    assert rolling.reconciler.statuses()["web"].code == "as_declared"
     assert rolling.substrate.versions("web") == {0: "1.1", 1: "1.1"}
 
 

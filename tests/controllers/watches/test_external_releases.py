@@ -166,4 +166,4 @@ def test_the_status_says_when_a_rollback_did_not_help(site):
     site.substrate.behaviours["app:1"] = Behaviour(crash_s=20)
     site.until(lambda: "its rollback did not help" in site.progress()["message"], within_s=120, step=8)
     assert site.progress()["version"] == "app:bad"
-    assert not site.plane.store.read(lambda tx: tx.quarantines.standing(None))
+    assert not site.plane.store.read(lambda tx: tx.quarantines.active(None))

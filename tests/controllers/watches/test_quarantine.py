@@ -142,7 +142,7 @@ def asked_to_start(world: Watched) -> Admission:
     """Admit a manual start."""
     bench = world.bench
     service = bench.files.current().fleet.services["app"]
-    seen = bench.sightings.look_at(service)
+    seen = bench.observations.observe_one(service)
     assert seen is not None
     request = a_request(
         service, kind=Kind.START, params={"replicas": 2}, source="operator", observed_at=seen.observed_at

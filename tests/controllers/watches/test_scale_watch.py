@@ -43,7 +43,7 @@ def test_a_failed_growth_goes_back_after_the_cooldown_and_never_touches_the_vers
     bench.act()
     assert world.count() == 2
     assert all(decision.request.kind != Kind.ROLLBACK for decision in bench.decisions())
-    assert bench.store.read(lambda tx: tx.quarantines.standing()) == []
+    assert bench.store.read(lambda tx: tx.quarantines.active()) == []
 
 
 @pytest.mark.parametrize(("unit", "back"), [("", True), (", rollback: previous", True), (", rollback: manual", False)])

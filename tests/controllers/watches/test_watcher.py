@@ -9,7 +9,7 @@ from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.specs.watch import SignalCheck, WatchBlock
-from fleetwarden.domain.watches.watch import DeployWatch, Sight, WatchStatus
+from fleetwarden.domain.watches.watch import DeployWatch, ProbeResult, WatchStatus
 from fleetwarden.ports.stores import Tx
 from fleetwarden.testing import a_policy, a_request
 from fleetwarden.testing.substrate import Answer as Heard
@@ -232,7 +232,7 @@ def test_what_is_down_within_the_grace_period_is_given_time(world: Watched) -> N
     world.bench.watch()
     world.breaks()
     world.poll(5.001)
-    assert (world.newest().status, world.newest().last) == (WatchStatus.RUNNING, Sight.EARLY)
+    assert (world.newest().status, world.newest().last) == (WatchStatus.RUNNING, ProbeResult.EARLY)
     for index in (0, 1):
         world.bench.substrate.heal("app", index)
     for _ in range(20):
@@ -463,7 +463,7 @@ def test_a_granted_rollback_that_was_lost_on_the_way_is_put_before_a_person_anew
     world.bench.policy(a_policy(Tier.APPROVAL_REQUIRED))
     world.poll(90)
     [first] = [approval for approval in world.bench.approvals() if approval.request.kind == Kind.ROLLBACK]
-    world.bench.desk.grant(first.seq, by="ada", reason="yes")
+    world.bench.approval_service.grant(first.seq, by="ada", reason="yes")
     world.bench.look()
     world.bench.worker.run()
     lost_on_the_way(world, 1)
@@ -578,7 +578,7 @@ def test_repairs_after_which_it_fell_again_make_a_row_and_escalate_at_the_third(
     again.files, again.substrate = world.bench.files, world.bench.substrate
     again.build()
     again.look()
-    assert again.reconciler.standings()["app"].code == "backing_off"
+    assert again.reconciler.statuses()["app"].code == "backing_off"
 
 
 def test_a_repair_that_lasted_ends_the_row(world: Watched) -> None:

@@ -9,7 +9,7 @@ from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.messages.agenda import Agenda, Ending, Waiting
 from fleetwarden.domain.messages.model import Message, Recipient
 from fleetwarden.domain.messages.plan import plan
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
 from fleetwarden.domain.reasons import untyped
@@ -26,7 +26,7 @@ def planned(*notices, quiet):
 
 
 def downgrade(service):
-    reason = Told.DOWNGRADED_OUTSIDE.of(service=service)
+    reason = NoticeCode.DOWNGRADED_OUTSIDE.of(service=service)
     return Notice(kind=NoticeKind.ROLLOUT, reason=reason, actor="compose", subject=service, severity="critical")
 
 

@@ -50,7 +50,7 @@ def seen(status: ServiceStatus, *names: str, presence: Presence = Presence.START
 def memory_of(services: Mapping[str, Service], *looks: tuple[int, dict[str, ObservedService]]) -> BreakerHistory:
     made = BreakerHistory()
     for at, look in looks:
-        made.look(services.values(), look, at, may_be_collateral)
+        made.record(services.values(), look, at, may_be_collateral)
     return made
 
 
@@ -97,7 +97,7 @@ def test_what_is_no_failure_is_no_sickness(looks: list[dict[str, ObservedService
 
 def test_what_is_meant_to_be_stopped_or_is_not_declared_any_more_is_forgotten() -> None:
     memory = memory_of(fleet(), (0, seen(UP, *NAMES)), (1, seen(DOWN, *NAMES)))
-    memory.look([a_service("a", desired=DesiredState.STOPPED)], seen(DOWN, "a"), 2)
+    memory.record([a_service("a", desired=DesiredState.STOPPED)], seen(DOWN, "a"), 2)
     memory.keep({"a", "b"})
     assert set(memory.fell) == {"b"}
 

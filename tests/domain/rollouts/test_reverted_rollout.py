@@ -3,7 +3,7 @@
 import pytest
 
 from fleetwarden.domain.fleet import InstanceStatus, ObservedInstance, ObservedService, ServiceStatus
-from fleetwarden.domain.watches.watch import DeployWatch, Sight, probe_observation
+from fleetwarden.domain.watches.watch import DeployWatch, ProbeResult, probe_observation
 
 TIMES = {"started": 1, "settled": 1, "grace_until": 2, "deadline": 9}
 WATCH = DeployWatch(
@@ -13,7 +13,7 @@ WATCH = DeployWatch(
 
 @pytest.mark.parametrize(
     ("version", "reverted", "result"),
-    [("1", "rolled back", Sight.DOWN), ("1", "", Sight.AWAY), ("2", "rolled back", Sight.HEALTHY)],
+    [("1", "rolled back", ProbeResult.DOWN), ("1", "", ProbeResult.AWAY), ("2", "rolled back", ProbeResult.HEALTHY)],
 )
 def test_it_fails_only_if_the_watched_version_was_reverted(version, reverted, result):
     replica = ObservedInstance(id="web.1", status=InstanceStatus.UP, version=version)

@@ -126,7 +126,7 @@ class Sequence:
 
     def overridden(self, name):
         """Return the command that ends an administrator's override, at once or by replacing it with a short one."""
-        overrides = self.plane.wishes
+        overrides = self.plane.overrides
         fields = {"replicas": None, "state": None} | self.rng.choice(({"state": "stopped"}, {"replicas": 3}))
         overrides.put_override(local_admin(), name, **fields, for_s=None, reason="test")
         self.converge()
@@ -136,7 +136,7 @@ class Sequence:
         change, *values = self.rng.choice([("stopped",), ("scaled", 3), ("deployed", "foreign")])
         getattr(self.world.substrate, change)(name, *values, by="somebody")
         self.converge()
-        return self.plane.wishes.reassert, {}
+        return self.plane.overrides.reassert, {}
 
     def watched(self, name):
         self.declare_next_version(name)
@@ -171,7 +171,7 @@ class Sequence:
         for approval in self.pending():
             self.trace.append(f"{voter.token}: grant {approval.request.kind} of {approval.request.requested_by}")
             try:
-                self.plane.desk.grant(approval.seq, by=voter.person, reason="test", teams=voter.teams)
+                self.plane.approval_service.grant(approval.seq, by=voter.person, reason="test", teams=voter.teams)
                 self.seen["vote counted"] += 1
             except Refused as refusal:
                 self.seen[refusal.code] += 1
@@ -183,11 +183,11 @@ class Sequence:
         self.plane.administration.thaw(local_admin(), reason="test")
         for name in GROUPS:
             with suppress(NotFound):
-                self.plane.wishes.clear_override(local_admin(), name, reason="test")
+                self.plane.overrides.clear_override(local_admin(), name, reason="test")
             with suppress(NotFound):
-                self.plane.wishes.reassert(local_admin(), name, reason="test")
+                self.plane.overrides.reassert(local_admin(), name, reason="test")
         self.converge()
-        for quarantine in self.plane.store.read(lambda tx: tx.quarantines.standing()):
+        for quarantine in self.plane.store.read(lambda tx: tx.quarantines.active()):
             self.plane.components.quarantining.clear(local_admin(), quarantine.service, reason="test")
             self.converge()
         self.pass_watches()
@@ -262,7 +262,7 @@ class Sequence:
         return any(each.tier in barring for each in model.binding(self.policy, {}, request))
 
     def override(self, caller, name=None):
-        rng, overrides = self.rng, self.plane.wishes
+        rng, overrides = self.rng, self.plane.overrides
         name = name or rng.choice(("web", "db"))
         wanted = rng.choice(({}, {"state": "stopped"}, {"state": "running"}, *({"replicas": n} for n in (0, 1, 3))))
         fields = wanted and {"replicas": None, "state": None, "for_s": None} | wanted
@@ -306,7 +306,7 @@ class Sequence:
                     self.rng.choice(("pause", "resume", "promote")),
                 ),
                 ("rollback_service", [name], parts.rollout_control.command, name, "abort"),
-                ("resolve_drift", [name], self.plane.wishes.reassert, name),
+                ("resolve_drift", [name], self.plane.overrides.reassert, name),
             ]
         )
         self.judge(caller, kind, targets, self.passes(caller, *call))

@@ -206,11 +206,11 @@ class Stage:
     def override(self, *, replicas=None, state=None, for_s=None):
         self.oracle.declared_counts.add(replicas)
         wanted = {"replicas": replicas, "state": state, "for_s": for_s}
-        put = self.plane.wishes.put_override
+        put = self.plane.overrides.put_override
         self._attempt(f"override {wanted}", put, self.callers["operator"], "web", **wanted, reason="test")
 
     def clear_override(self):
-        self._attempt("clear the override", self.plane.wishes.clear_override, local_admin(), "web", reason="test")
+        self._attempt("clear the override", self.plane.overrides.clear_override, local_admin(), "web", reason="test")
 
     def freeze(self, scope, kind="*", for_s=None):
         self.note(f"freeze {scope} {kind} for {for_s}")

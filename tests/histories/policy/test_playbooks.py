@@ -119,7 +119,7 @@ def test_no_playbook_writes_a_count_that_belongs_to_another_writer_or_to_a_perso
         owners.add("person")
 
     def clear():
-        for each in bench.store.read(lambda tx: tx.service_overrides.standing()):
+        for each in bench.store.read(lambda tx: tx.service_overrides.active()):
             bench.store.transact("clear", lambda tx, seq=each.seq: tx.service_overrides.end(seq, how="cleared", by="a"))
         owners.discard("person")
 
@@ -130,7 +130,7 @@ def test_no_playbook_writes_a_count_that_belongs_to_another_writer_or_to_a_perso
 
     def grant():
         for approval in bench.approvals()[:1]:
-            bench.desk.grant(approval.seq, by="ada", reason="")
+            bench.approval_service.grant(approval.seq, by="ada", reason="")
 
     bench.substrate.actuate = noted
     steps = (
@@ -141,7 +141,7 @@ def test_no_playbook_writes_a_count_that_belongs_to_another_writer_or_to_a_perso
     for _ in range(600):
         with suppress(FleetError):  # a refused command
             rng.choice(steps)()
-        standing = bench.store.read(lambda tx: tx.service_overrides.standing())
+        standing = bench.store.read(lambda tx: tx.service_overrides.active())
         assert "person" not in owners or [each.reason for each in standing] == ["mine"]
     assert set(calls) == {frozenset()}
     assert any(each.note.startswith(("the count of app", "override O-")) for each in bench.records())

@@ -40,11 +40,11 @@ def policies(kind):
 
 def override(**fields):
     fields = {"replicas": None, "state": None, "for_s": None} | fields | TEST
-    return lambda plane, caller: plane.wishes.put_override(caller, "web", **fields)
+    return lambda plane, caller: plane.overrides.put_override(caller, "web", **fields)
 
 
 def clear(plane, caller):
-    plane.wishes.clear_override(caller, "web", **TEST)
+    plane.overrides.clear_override(caller, "web", **TEST)
 
 
 def freeze(**scope):
@@ -75,8 +75,8 @@ CASES = [
         lambda plane, caller: plane.administration.thaw(caller, scope="all", **TEST),
     ),
     ({"command": "storm clear"}, "clear_storm", lambda plane, caller: plane.components.storms.clear(caller, **TEST)),
-    ({"command": "adopt"}, "resolve_drift", lambda plane, caller: plane.wishes.adopt(caller, "web", **TEST)),
-    ({"command": "reassert"}, "resolve_drift", lambda plane, caller: plane.wishes.reassert(caller, "web", **TEST)),
+    ({"command": "adopt"}, "resolve_drift", lambda plane, caller: plane.overrides.adopt(caller, "web", **TEST)),
+    ({"command": "reassert"}, "resolve_drift", lambda plane, caller: plane.overrides.reassert(caller, "web", **TEST)),
     *(({"command": f"rollout {each}"}, "deploy_service", rollout(each)) for each in ("pause", "resume", "promote")),
     *(
         ({"command": f"updates {each}"}, "deploy_service", choice(each))

@@ -166,14 +166,14 @@ class Deploys:
         if not self.busy:
             return False
         last = self._history.substrates[service.substrate]._state(service.name).version
-        aside = self._history.engine.read(lambda tx: tx.quarantines.standing([service.name]))
+        aside = self._history.engine.read(lambda tx: tx.quarantines.active([service.name]))
         return any(quarantine.version == last for quarantine in aside)
 
     def _held(self, tx: Tx) -> set[str]:
         """Services with a quarantine or rollback, whose version is left to operators."""
         latest = tx.versions.latest()
         back = {name for name, entry in latest.items() if entry.kind == Kind.ROLLBACK}
-        return back | {quarantine.service for quarantine in tx.quarantines.standing()}
+        return back | {quarantine.service for quarantine in tx.quarantines.active()}
 
     def _differs(self, service: Service) -> bool:
         live = service.mode is Mode.LIVE and service.desired is DesiredState.RUNNING

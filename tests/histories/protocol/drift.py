@@ -74,7 +74,7 @@ class Others:
     def give_way(self, plane: SimPlane) -> None:
         """End all overrides and drift, so that the files apply again."""
         history = self._history
-        overrides, changes = history.engine.read(lambda tx: (tx.service_overrides.standing(), tx.foreign.standing()))
+        overrides, changes = history.engine.read(lambda tx: (tx.service_overrides.active(), tx.foreign.active()))
         for name in sorted({override.service for override in overrides}):
             history.people.attempt(partial(self.clear, plane, name))
         for name in sorted({change.service for change in changes}):

@@ -46,7 +46,7 @@ class ExternalParts:
             ids=plane.ids,
         )
         self.actions = ExternalOperations(parts)
-        self.gates = RolloutGates(parts, self.actions.desk)
+        self.gates = RolloutGates(parts, self.actions.claims)
 
     def subscriptions(self) -> list[Subscription]:
         return list(self.actions.subscriptions())

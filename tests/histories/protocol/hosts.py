@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 __all__ = ["HostParts", "Hosts", "LocalProcesses"]
 
-LOOK_EVERY_S = 10.0
+POLL_S = 10.0
 UNPIN_CHANCE = 0.15
 LOST_RINGS = 0.2
 
@@ -118,7 +118,13 @@ class HostParts:
     def subscriptions(self) -> list[Subscription]:
         plane = self._plane
         publisher = Publisher(
-            plane.store, self.files, plane.sightings, plane.wakes, lambda *_: None, host=plane.host, holder=plane.name
+            plane.store,
+            self.files,
+            plane.observations,
+            plane.wakes,
+            lambda *_: None,
+            host=plane.host,
+            holder=plane.name,
         )
 
         def publish(_: object) -> None:
@@ -126,7 +132,7 @@ class HostParts:
             hosts, seen = plane.history.hosts, plane.history.engine.read(lambda tx: tx.hosts.seen(besides=""))
             hosts.reported |= {name for (_, name), entry in seen.items() if entry.existing}
 
-        return [Subscription(name=HOST_OBSERVER, interval_s=LOOK_EVERY_S, run=publish, leased=False)]
+        return [Subscription(name=HOST_OBSERVER, interval_s=POLL_S, run=publish, leased=False)]
 
     def connect(self) -> None:
         """Connect the wake-ups of this plane with the others."""

@@ -88,7 +88,7 @@ class People:
     def grant(self, plane: SimPlane, approval: ActionApproval, by: str) -> None:
         self._history.journal.event("yes", approval=approval.seq, by=by, digest=approval.digest)
         teams = self._history.voters.teams(by)
-        answer, _, why = plane.desk.grant(approval.seq, by=by, reason="it is needed", teams=teams)
+        answer, _, why = plane.approval_service.grant(approval.seq, by=by, reason="it is needed", teams=teams)
         if self._history.voters.busy:
             self._history.journal.event("heard", approval=approval.seq, by=by, what=answer.value)
         self._history.journal.line(f"{by} granted {approval.id}: {answer.value}, {why}")
@@ -100,7 +100,7 @@ class People:
 
     def say_no(self, plane: SimPlane, approval: ActionApproval, by: str) -> None:
         self._history.journal.event("no", approval=approval.seq, by=by)
-        plane.desk.reject(approval.seq, by=by, reason="not now", teams=self._history.voters.teams(by))
+        plane.approval_service.reject(approval.seq, by=by, reason="not now", teams=self._history.voters.teams(by))
 
     def _an_approval(self, *states: ApprovalState) -> ActionApproval | None:
         engine, rng = self._history.engine, self._rng

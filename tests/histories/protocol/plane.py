@@ -197,7 +197,7 @@ class SimPlane:
         self.files = files = history.files if shared is None else shared.files
         substrates = history.substrates if shared is None else {**history.substrates, "process": shared.processes}
         published = published_elsewhere(host) if host else None
-        self.sightings = ObservationCollector(store, list(substrates.values()), max_age_s=240, published=published)
+        self.observations = ObservationCollector(store, list(substrates.values()), max_age_s=240, published=published)
         self.supervision = DependencyHealthMonitor(store, max_age_s=60.0)
         self.readiness = Readiness(self.supervision, files)
         self.gate = Gate(
@@ -207,7 +207,7 @@ class SimPlane:
             clock,
             store,
             files,
-            self.sightings,
+            self.observations,
             substrates,
             DryRunActuator(clock),
             self.wakes,
@@ -227,23 +227,23 @@ class SimPlane:
         self.recovery = Recovery(
             store,
             files,
-            self.sightings,
+            self.observations,
             self.wakes,
             self.executor.executing,
             host=host,
             watch_window_s=WATCH_S,
             converge_s=CONVERGE_S,
         )
-        self.desk = ApprovalService(self.ids, store, files, self.sightings, self.gate, self.wakes)
+        self.approval_service = ApprovalService(self.ids, store, files, self.observations, self.gate, self.wakes)
         self.deferrals = ProposalFilter(store, files, interval_s=BACK_OFF_S)
         self.reconciler = Reconciler(
             self.ids,
             store,
             files,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.gate,
-            self.desk,
+            self.approval_service,
             self.deferrals,
             self._refusal,
             acting=frozenset(substrates),
@@ -255,15 +255,15 @@ class SimPlane:
         ready = set()
 
         def look(services):
-            observation = ObservationCollector.look(self.sightings, services)
+            observation = ObservationCollector.observe(self.observations, services)
             for each in observation.seen.values():
                 if each.status == "up" and each.version and (each.name, each.version) not in ready:
                     ready.add((each.name, each.version))
                     history.journal.event("ready", service=each.name, version=each.version)
             return observation
 
-        self.sightings.look = look
-        handlers = {APPROVED_ACTION: self.readiness.gated(self.desk.carry_out)}
+        self.observations.observe = look
+        handlers = {APPROVED_ACTION: self.readiness.gated(self.approval_service.carry_out)}
         if history.alerts.busy:
             self.admission = admission_of(self)
             handlers |= playbooks_of(self)
@@ -313,7 +313,7 @@ class SimPlane:
         self.autoscaler = controller.Autoscaler(
             self.store,
             self.files,
-            self.sightings,
+            self.observations,
             self.supervision,
             self.intents,
             self.signals,
@@ -351,11 +351,11 @@ class SimPlane:
     def _observe(self, _: LeaseFence | None) -> None:
         """Observe for health, even if another plane leads the reconciler."""
         configuration = self.files.current()
-        look = self.sightings.look(list(configuration.fleet.services.values()))
+        look = self.observations.observe(list(configuration.fleet.services.values()))
         self.supervision.configured(look.at, configuration)
         used = {service.substrate for service in configuration.fleet.services.values()}
         asked = {
-            observer.name: observer.substrates for observer in self.sightings.observers if observer.substrates & used
+            observer.name: observer.substrates for observer in self.observations.observers if observer.substrates & used
         }
         self.supervision.observed(look.at, asked, look.failed, errors=look.errors)
 

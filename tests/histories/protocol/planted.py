@@ -256,7 +256,7 @@ class NoFreshObservation(Planted):
 
     def into(self, history: History) -> None:
         self.change_check(preconditions.evidence_fresh, Stage.ADMIT | COMMIT_1)
-        self.replace(ObservationCollector, "look_at", lambda self, service: self.last().get(service.name))
+        self.replace(ObservationCollector, "observe_one", lambda self, service: self.last().get(service.name))
 
 
 class NoHoldUntilHorizon(Remote):
@@ -388,7 +388,7 @@ class OldEvidence(Planted):
 
     def into_plane(self, plane: SimPlane) -> None:
         def by_memory(record: OutboxRecord) -> Judgement:
-            seen = plane.sightings.last().get(record.request.target)
+            seen = plane.observations.last().get(record.request.target)
             now = plane.store.read(lambda tx: tx.now())
             return evidence.judge(record, None if seen is None else msgspec.structs.replace(seen, observed_at=now))
 
@@ -406,7 +406,7 @@ class StampedAtArrival(Remote):
     }
 
     def into(self, history: History) -> None:
-        look = ObservationCollector.look
+        look = ObservationCollector.observe
 
         def late(self: ObservationCollector, services: Sequence[Any]) -> Observation:
             seen = look(self, services)
@@ -414,7 +414,7 @@ class StampedAtArrival(Remote):
             dated = {name: msgspec.structs.replace(entry, observed_at=at) for name, entry in seen.seen.items()}
             return Observation(at, dated, seen.failed)
 
-        self.replace(ObservationCollector, "look", late)
+        self.replace(ObservationCollector, "observe", late)
 
 
 class NegativeBeforeHorizon(Planted):
@@ -538,7 +538,7 @@ class GrantForWhatIsNeededNow(Planted):
     bias: ClassVar[Mapping[str, Any]] = {"tier": Tier.APPROVAL_REQUIRED}
 
     def into_plane(self, plane: SimPlane) -> None:
-        again = plane.desk._admit_again
+        again = plane.approval_service._admit_again
 
         def anew(tx: Tx, approval: Any, ruling: Any, seen: Any) -> Any:
             need = converge(*seen)
@@ -547,7 +547,7 @@ class GrantForWhatIsNeededNow(Planted):
                 approval = msgspec.structs.replace(approval, request=wanted)
             return again(tx, approval, ruling, seen)
 
-        self.replace(plane.desk, "_admit_again", anew)
+        self.replace(plane.approval_service, "_admit_again", anew)
 
 
 # -------------------------------------------------------------------------------------------------- budgets

@@ -138,21 +138,21 @@ class LastResultWins(OnExternalSystems):
     def into(self, history: History) -> None:
         report = ClaimService.report
 
-        def once_more(desk: ClaimService, decision_seq: int, *, by: str, outcome: Any) -> ExternalAction:
+        def once_more(claims_service: ClaimService, decision_seq: int, *, by: str, outcome: Any) -> ExternalAction:
             try:
-                return report(desk, decision_seq, by=by, outcome=outcome)
+                return report(claims_service, decision_seq, by=by, outcome=outcome)
             except Conflict as error:
                 if error.code != "already_reported":
                     raise
 
             def over(tx: Tx) -> ExternalAction:
-                known = claims.read_external(tx, decision_seq, desk.limits)
+                known = claims.read_external(tx, decision_seq, claims_service.limits)
                 assert known.record is not None
                 assert isinstance(tx.outbox, StoredOutbox)
                 tx.outbox._session.change(_OVER, state="succeeded" if outcome.ok else "failed", of=known.record.seq)
-                return claims.read_external(tx, decision_seq, desk.limits)
+                return claims.read_external(tx, decision_seq, claims_service.limits)
 
-            return desk._store.transact("report", over)
+            return claims_service._store.transact("report", over)
 
         self.replace(ClaimService, "report", once_more)
 

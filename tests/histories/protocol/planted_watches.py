@@ -9,7 +9,7 @@ from fleetwarden.controllers.execution import settlement
 from fleetwarden.controllers.watches import scale_back, watcher
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.watches import watch as rollouts_watch
-from fleetwarden.domain.watches.watch import DeployWatch, Sight, WatchStatus, WatchVerdict
+from fleetwarden.domain.watches.watch import DeployWatch, ProbeResult, WatchStatus, WatchVerdict
 from fleetwarden.store.repositories.fleet.watches import StoredWatches
 from tests.histories.protocol.planted import Planted
 from tests.histories.protocol.planted_intents import RESTLESS, OnLoad
@@ -47,7 +47,7 @@ class SuccessBeforeDeadline(Planted):
         verdict = rollouts_watch.verdict
 
         def soon(watch: DeployWatch, now: Micros, checks: Any = ()) -> WatchVerdict | None:
-            if watch.last is Sight.HEALTHY:
+            if watch.last is ProbeResult.HEALTHY:
                 return WatchVerdict(status=WatchStatus.SUCCESS, reason="healthy")
             return verdict(watch, now, checks)
 

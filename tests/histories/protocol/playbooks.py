@@ -36,7 +36,7 @@ def playbooks_of(plane: SimPlane) -> Mapping[str, Handler]:
     steps = PlaybookSteps(
         plane.store,
         files,
-        plane.sightings,
+        plane.observations,
         plane.gate,
         plane.deferrals,
         plane._refusal,

@@ -190,7 +190,7 @@ class SteppedSite:
         return list(self.store.read(lambda tx: tx.approvals.in_state(ApprovalState.PENDING)))
 
     def quarantined(self):
-        return [each.version for each in self.store.read(lambda tx: tx.quarantines.standing())]
+        return [each.version for each in self.store.read(lambda tx: tx.quarantines.active())]
 
     def notices(self):
         entries = self.store.read(lambda tx: tx.journal.list(Page(kind="notice", limit=500)))

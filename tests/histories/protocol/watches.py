@@ -28,14 +28,14 @@ def watches_of(plane: SimPlane) -> DeployWatches:
     follow_up = WatchFollowUp(
         plane.store,
         files,
-        plane.sightings,
-        RollbackFollowUp(plane.store, files, plane.sightings, plane.gate, acting=acting, refusal=plane._refusal),
+        plane.observations,
+        RollbackFollowUp(plane.store, files, plane.observations, plane.gate, acting=acting, refusal=plane._refusal),
         ScaleBackFollowUp(plane.store, files, intents, acting=acting),
     )
     return DeployWatches(
         plane.store,
         files,
-        plane.sightings,
+        plane.observations,
         None,
         follow_up.step,
         holder=plane.name,

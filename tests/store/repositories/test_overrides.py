@@ -24,10 +24,10 @@ def test_an_override_is_active_until_cleared_and_survives_a_restart(store, datab
     assert (made.id, made.words, made.by, made.until) == (f"O-{made.seq}", "running with 3 replicas", "ada", None)
     store.close()
     again = database.open()
-    assert again.read(lambda tx: tx.service_overrides.standing()) == [made]
+    assert again.read(lambda tx: tx.service_overrides.active()) == [made]
     ended = again.transact("end", lambda tx: tx.service_overrides.end(made.seq, how="cleared", by="bob"))
     assert (ended.ended_by, ended.ended_how) == ("bob", "cleared")
-    assert again.read(lambda tx: tx.service_overrides.standing()) == []
+    assert again.read(lambda tx: tx.service_overrides.active()) == []
     with pytest.raises(Conflict, match="cleared"):
         again.transact("end", lambda tx: tx.service_overrides.end(made.seq, how="cleared", by="eve"))
     with pytest.raises(NotFound, match=f"O-{made.seq + 98}"):
@@ -38,7 +38,7 @@ def test_the_newest_override_of_a_service_is_the_only_one(store):
     store.transact("put", lambda tx: tx.service_overrides.put(wish("web")))
     store.transact("put", lambda tx: tx.service_overrides.put(wish("api")))
     newer = store.transact("put", lambda tx: tx.service_overrides.put(wish("web", replicas=0, by="bob")))
-    assert [override.service for override in store.read(lambda tx: tx.service_overrides.standing())] == ["api", "web"]
+    assert [override.service for override in store.read(lambda tx: tx.service_overrides.active())] == ["api", "web"]
     kept, old = store.read(lambda tx: tx.service_overrides.list(Page(target="web")))
     assert kept == newer
     assert (old.ended_how, old.ended_by) == ("replaced", "bob")
@@ -51,7 +51,7 @@ def test_an_expired_override_is_inactive_even_before_its_end_is_recorded(store, 
 
     longer = store.transact("put", run)
     database.lapse()
-    assert store.read(lambda tx: tx.service_overrides.standing()) == [longer]
+    assert store.read(lambda tx: tx.service_overrides.active()) == [longer]
     assert [override.service for override in store.read(lambda tx: tx.service_overrides.due())] == ["api"]
 
 
@@ -63,7 +63,7 @@ def test_drift_is_active_until_its_hold_ends_and_permanently_once_adopted(store,
     short, stop = store.transact("add", run)
     assert (short.id, stop.id) == (f"C-{short.seq}", f"C-{short.seq + 1}")
     database.lapse()
-    assert store.read(lambda tx: tx.foreign.standing()) == [stop]
+    assert store.read(lambda tx: tx.foreign.active()) == [stop]
     assert store.read(lambda tx: tx.foreign.due()) == [short]
     kept = store.transact(
         "adopt",
@@ -72,7 +72,7 @@ def test_drift_is_active_until_its_hold_ends_and_permanently_once_adopted(store,
         ),
     )
     assert (kept.hold_until, kept.ended_at, kept.note) == (None, None, "right so")
-    assert store.read(lambda tx: tx.foreign.standing()) == [kept, stop]
+    assert store.read(lambda tx: tx.foreign.active()) == [kept, stop]
     with pytest.raises(IllegalMove, match="adopted, not held"):
         store.transact(
             "lapse",

@@ -48,12 +48,12 @@ def test_a_freeze_expiry_is_reported_once_and_not_for_active_or_lifted_ones(stor
     assert (ends.scope, ends.value) == ("group", "web")
     database.lapse()
     assert [freeze.seq for freeze in store.read(lambda tx: tx.freezes.ended())] == [ends.seq]
-    reported = store.transact("tell", lambda tx: tx.freezes.told(ends.seq))
+    reported = store.transact("tell", lambda tx: tx.freezes.record_expiry(ends.seq))
     assert reported.told_at is not None
     assert store.read(lambda tx: tx.freezes.ended()) == []
     for item in (ends, lifted, stands):
         with pytest.raises(Conflict):
-            store.transact("again", lambda tx, item=item: tx.freezes.told(item.seq))
+            store.transact("again", lambda tx, item=item: tx.freezes.record_expiry(item.seq))
 
 
 def test_a_freeze_survives_a_restart(store, database):

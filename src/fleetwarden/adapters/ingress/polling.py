@@ -21,7 +21,7 @@ from fleetwarden.adapters.tls import accept_older_ca
 from fleetwarden.domain.errors import Refused, Retryable
 from fleetwarden.domain.events.model import FleetEvent, Phase
 from fleetwarden.domain.events.parser import EventsDocument, EventSource, Polling
-from fleetwarden.ports.alert_sources import Standing
+from fleetwarden.ports.alert_sources import CurrentAlerts
 
 TIMEOUT_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -45,7 +45,7 @@ class PolledSources:
     def known(self) -> Sequence[EventSource]:
         return [source for source in self._document().sources.values() if source.poll is not None]
 
-    def ask(self, source: EventSource) -> Standing:
+    def ask(self, source: EventSource) -> CurrentAlerts:
         assert source.poll is not None
         body = self._fetched(source, source.poll, _PATHS[source.kind])
         try:
@@ -112,7 +112,7 @@ def _require_at_most(most: int, found: int, what: str) -> None:
         raise Refused(f"it has {found:,} {what}, at most {most:,} are read")
 
 
-def _alerts(body: bytes, receiver: str) -> Standing:
+def _alerts(body: bytes, receiver: str) -> CurrentAlerts:
     shape = shape_of(body)
     require_within(shape, ALERTS_MAX)
     alerts = _ALERTS.decode(body)
@@ -131,12 +131,12 @@ def _alerts(body: bytes, receiver: str) -> Standing:
     unrouted = (
         f"takes the alerts of every receiver ({', '.join(sorted(receivers))[:200]}): set poll.receiver in events.yml"
     )
-    return Standing(
+    return CurrentAlerts(
         present=frozenset(present), events=tuple(events), warning=unrouted if receivers and not receiver else ""
     )
 
 
-def _monitors(body: bytes) -> Standing:
+def _monitors(body: bytes) -> CurrentAlerts:
     """Parse Uptime Kuma metrics. Changing a monitor's tags leaves stale series, so one that reports up wins."""
     _require_at_most(ALERTS_MAX, body.count(b"\nmonitor_status{"), "monitors")
     _require_at_most(ALERTS_MAX * LINES_PER_MONITOR, body.count(b"\n"), "lines")
@@ -164,4 +164,4 @@ def _monitors(body: bytes) -> Standing:
     if not seen and b"monitor_" not in body:
         raise ValueError("no monitors")
     conclusive = tuple(item for item in events.values() if item.phase is not Phase.NOTE)
-    return Standing(present=frozenset(present), events=conclusive)
+    return CurrentAlerts(present=frozenset(present), events=conclusive)

@@ -98,11 +98,11 @@ class ExternalOperations(Component):
 
     def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
-        self.desk = ClaimService(parts.store, parts.configuration, parts.gate.texts, limits=limits_of(parts))
+        self.claims = ClaimService(parts.store, parts.configuration, parts.gate.texts, limits=limits_of(parts))
 
     def subscriptions(self) -> Sequence[Subscription]:
         """Schedule the sweep that turns unreported claims into unknown outcomes."""
-        return [Subscription(name="outside_claims", interval_s=SWEEP_S, run=self.desk.sweep, vital=False)]
+        return [Subscription(name="outside_claims", interval_s=SWEEP_S, run=self.claims.sweep, vital=False)]
 
     def propose(
         self,
@@ -179,7 +179,7 @@ class ExternalOperations(Component):
         decision_seq = self._operable(caller, action_id)
         target = self._found(action_id).request.target
         _refuse_unless_live(self._parts.configuration.current().last_good_fleet.services.get(target))
-        return external_view(self.desk.claim(decision_seq, by=caller.person))
+        return external_view(self.claims.claim(decision_seq, by=caller.person))
 
     def report(
         self, caller: Caller, action_id: str, *, ok: bool, detail: str = "", code: str | None = None
@@ -194,7 +194,7 @@ class ExternalOperations(Component):
         if len(detail) > DETAIL_MAX or len(code or "") > CODE_MAX:
             raise Misconfigured(f"detail has at most {DETAIL_MAX} characters, code {CODE_MAX}")
         outcome = Outcome(ok=ok, detail=detail, code="" if ok else code or "failed")
-        return external_view(self.desk.report(decision_seq, by=caller.person, outcome=outcome))
+        return external_view(self.claims.report(decision_seq, by=caller.person, outcome=outcome))
 
     def _operable(self, caller: Caller, action_id: str) -> int:
         require_somewhere(caller, Role.OPERATOR)
@@ -207,10 +207,10 @@ class ExternalOperations(Component):
         return found.decision.seq
 
     def _found(self, action_id: str) -> ExternalAction:
-        return self._parts.store.read(lambda tx: read_external(tx, _decision_of(tx, action_id), self.desk.limits))
+        return self._parts.store.read(lambda tx: read_external(tx, _decision_of(tx, action_id), self.claims.limits))
 
     def _shown(self, decision_seq: int) -> ExternalAction:
-        return self.desk.show(decision_seq)
+        return self.claims.show(decision_seq)
 
     @staticmethod
     def _proposed(action: ExternalAction) -> dict[str, JsonValue]:

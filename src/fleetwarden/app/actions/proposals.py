@@ -275,7 +275,7 @@ class ProposalOperations:
         return {**target.params, SNAPSHOT: copied.snapshot} if copied and copied.snapshot else target.params
 
     def _seen(self, service: Service) -> ObservedService:
-        seen = self._observations.look_at(service)
+        seen = self._observations.observe_one(service)
         if seen is None:
             raise Retryable(
                 f"{service.name} cannot be observed now", hint="check fleetwarden status for the cause, then try again"
@@ -375,7 +375,9 @@ class ProposalOperations:
         """Refuse a restore that would wait in vain: a stopped member cannot go back, and would meet older data."""
         application, services = application_of(restore), self._configuration.current().last_good_fleet.services
         for name in application.names if application is not None and application.stops_for_s else ():
-            seen = self._observations.look_at(services[name]) if name in services and name != restore.target else None
+            seen = (
+                self._observations.observe_one(services[name]) if name in services and name != restore.target else None
+            )
             if seen is not None and not (seen.presence is Presence.STARTED and seen.total):
                 raise Refused(
                     f"nothing was proposed: {name} is stopped, and has to go back with {restore.target}",
@@ -415,8 +417,11 @@ class ProposalOperations:
         last = ((each, self._observations.last_of(each.name)) for each in others)
         behind = [
             each.name
-            for each, its in last
-            if its and not its.job and its.version != version and updates_with(service, seen, each, its)
+            for each, observed in last
+            if observed
+            and not observed.job
+            and observed.version != version
+            and updates_with(service, seen, each, observed)
         ]
         if not behind:
             return request
@@ -427,7 +432,7 @@ class ProposalOperations:
         """One with an image of its own. Only an update knows which of its images belongs to a version."""
         fleet, own = self._configuration.current().fleet, service.follow and service.follow.set
         for other in (fleet.services[name] for name in fleet.index.followers if own and name != service.name):
-            found = self._observations.look_at(other) if other.follow and other.follow.set == own else None
+            found = self._observations.observe_one(other) if other.follow and other.follow.set == own else None
             if found is not None and may_be_job(found) and not same_repository(found.version, seen.version):
                 return other.name
         return next(iter(seen.unrun_jobs), "").rpartition("/")[2]
@@ -479,7 +484,7 @@ def _check(kind: str) -> None:
 
 def _check_duration(tx: Tx, service: Service, person: str) -> None:
     """Raise Refused if the scale's expiry would also end another decision, an effect that policy has not judged."""
-    override, wish = next(iter(tx.service_overrides.standing([service.name])), None), service.count_wish
+    override, origin = next(iter(tx.service_overrides.active([service.name])), None), service.count_origin
     if override is not None:
         ends_early = override.until is not None and service.scaling is None and override.by != person
         if ends_early or not may_expire_over(override, service):
@@ -488,9 +493,9 @@ def _check_duration(tx: Tx, service: Service, person: str) -> None:
                 code="overridden",
                 hint=f"leave the duration out, or first run {command_of(Verb.CLEAR_OVERRIDE, service.name)}",
             )
-    elif wish is not None and service.scaling is None and not service.replicas_unmanaged:
+    elif origin is not None and service.scaling is None and not service.replicas_unmanaged:
         raise Refused(
-            f"nothing was proposed: a scale with a duration would end the count that is kept by {wish.words}",
+            f"nothing was proposed: a scale with a duration would end the count that is kept by {origin.words}",
             code="overridden",
             hint=f"leave the duration out, or first run {command_of(Verb.REASSERT, service.name)}",
         )

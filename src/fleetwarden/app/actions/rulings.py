@@ -62,7 +62,7 @@ class RulingExplainer:
         if service is None or asked.kind not in ACTUATED_KINDS:
             return self._explained(asked, None, {})
         names = [target, *(name for name in service.depends_on if name in fleet)]
-        seen = {name: found for name in names if (found := self._observations.look_at(fleet[name])) is not None}
+        seen = {name: found for name in names if (found := self._observations.observe_one(fleet[name])) is not None}
         try:
             request = self._as_proposed(asked, fields.get("params") or {}, service, seen.get(target))
         except StoreUnavailable:  # says nothing about the request

@@ -14,7 +14,7 @@ from fleetwarden.ports.configuration import Configuration
 
 MAX_AGE_S = 3600.0
 RETRY_S = 60.0  # after a failure
-PATIENCE_S = 0.25  # a small ledger is analysed within the request that starts it
+INLINE_WAIT_S = 0.25  # a small ledger is analysed within the request that starts it
 log = structlog.get_logger(__name__)
 
 
@@ -42,7 +42,7 @@ class SuggestionOperations(Component):
                 self._thread = started
                 started.start()
         if started is not None:
-            started.join(PATIENCE_S)
+            started.join(INLINE_WAIT_S)
         with self._lock:
             report = self._report if self._report and self._report["policy_digest"] == digest else None
             running = self._thread is not None

@@ -36,17 +36,17 @@ class Components:
         rules = CommandGate(parts.store, parts.configuration)
         self.storms = CircuitBreakerOperations(parts.store, fleet, rules)
         self.quarantining = QuarantineOperations(parts.store, fleet, parts.wakes, rules)
-        self.protection = ProtectionOperations(parts.store, parts.sightings, rules, parts.wakes.waker(UPDATES))
+        self.protection = ProtectionOperations(parts.store, parts.observations, rules, parts.wakes.waker(UPDATES))
         self.snapshots = SnapshotOperations(parts.store, fleet, parts.snapshot_keeper, rules, self.protection)
         self.rollout_control = RolloutControl(parts.store, fleet, parts.wakes, rules, parts.configuration)
         self.rollout_progress = RolloutProgress(
-            parts.store, parts.configuration, parts.sightings, parts.reconciler.standing
+            parts.store, parts.configuration, parts.observations, parts.reconciler.status_of
         )
         self.rollouts = Rollouts(parts)
         self.events = EventIntake(parts)
         self.playbooks = Playbooks(parts)
         self.external = ExternalOperations(parts)
-        self.gates = RolloutGates(parts, self.external.desk)
+        self.gates = RolloutGates(parts, self.external.claims)
         self.suggestions = SuggestionOperations(parts)
         self.incidents = Incidents(parts)
         self.updates = Updates(parts, self.quarantining)

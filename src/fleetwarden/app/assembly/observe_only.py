@@ -36,16 +36,16 @@ class ObserveOnlyMode:
         self._looked = looked
         self._pausing = pausing
 
-    def subscriptions(self, look_every_s: float | None) -> Sequence[Subscription]:
-        """Return the periodic passes. `look_every_s` is the observation interval, or None if another pass observes."""
+    def subscriptions(self, interval_s: float | None) -> Sequence[Subscription]:
+        """Return the periodic passes. `interval_s` is the observation interval, or None if another pass observes."""
         grants = Subscription(name=GRANTS, interval_s=GRANTS_EVERY_S, run=self._drain, vital=False)
-        if look_every_s is None:
+        if interval_s is None:
             return [grants]
-        return [Subscription(name=OBSERVATION, interval_s=look_every_s, run=self._observe, leased=False), grants]
+        return [Subscription(name=OBSERVATION, interval_s=interval_s, run=self._observe, leased=False), grants]
 
     def _observe(self, _: LeaseFence | None) -> int:
         services = list(self._configuration.current().last_good_fleet.services.values())
-        observation = self._observations.look(services)
+        observation = self._observations.observe(services)
         self._looked(services, observation)
         return len(observation.seen)
 

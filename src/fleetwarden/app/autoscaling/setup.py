@@ -39,7 +39,7 @@ lazy from fleetwarden.controllers.autoscaler.proposals import Refusal
 def intent_limits(settings: Settings) -> IntentLimits:
     """Read the time limits for accepted intents from the settings."""
     return IntentLimits(
-        max_age_s=settings.intent_max_age_s, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
+        max_age_s=settings.intent_max_age_s, skew_s=settings.ledger_skew_s, validity=approval_validity_of(settings)
     )
 
 
@@ -60,7 +60,7 @@ class Autoscaling:
         settings: Settings,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         supervision: DependencyHealthMonitor,
         wakes: Wakeups,
         texts: ConfigSnapshots,
@@ -81,17 +81,17 @@ class Autoscaling:
             lambda: configuration.current().last_good_fleet,
             endpoints,
         )
-        self.desk = IntentWriter(
-            store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, patience=approval_validity_of(settings)
+        self.intent_writer = IntentWriter(
+            store, configuration, wakes, texts, skew_s=settings.ledger_skew_s, validity=approval_validity_of(settings)
         )
 
         def build() -> Autoscaler:
             return Autoscaler(
                 store,
                 configuration,
-                sightings,
+                observations,
                 supervision,
-                self.desk,
+                self.intent_writer,
                 self.sources.provider,
                 declared=self.sources.declared,
                 acting=acting,
@@ -120,7 +120,7 @@ class Autoscaling:
         self.shadows = ShadowReports(store, configuration, lambda: self._built.shadowing.seen if self._built else 0)
         self.views = ScalingViews(
             on=settings.fleet_autoscaler,
-            live=self.standing,
+            live=self.evaluation_of,
             problems=lambda: file.problems,
             stays=lambda: file.stays,
             declared=self.sources.declared,
@@ -190,9 +190,9 @@ class Autoscaling:
             ),
         )
 
-    def standing(self, name: str) -> ServiceEvaluation | None:
+    def evaluation_of(self, name: str) -> ServiceEvaluation | None:
         """Return this plane's live evaluation of a service, or None if it has run no tick."""
-        return self._built.standing(name) if self._built and self._built.ticks else None
+        return self._built.evaluation_of(name) if self._built and self._built.ticks else None
 
     def counters(self) -> Mapping[str, int]:
         """Services by reason over all ticks of this plane."""

@@ -22,7 +22,7 @@ from fleetwarden.domain.signals.validation import declared_problem
 from fleetwarden.ports.autoscale_rows import AutoscaleRow
 from fleetwarden.ports.intents import IntentRow
 
-SOURCES_TOLD = 5  # sources listed by name; the rest are counted
+SOURCES_LISTED = 5  # sources listed by name; the rest are counted
 _AT_REST = frozenset({"follows_load", "count_not_ours", "as_declared", "intent_waits", "scaled_to_zero"})
 _CHANGES_NOTHING = frozenset({Reason.NO_NEWS.code, "intent_stands"})  # these leave a pending approval unchanged
 _ON_ITS_WAY = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED, IntentState.RECOVERY_PENDING, IntentState.EXECUTED)
@@ -115,7 +115,7 @@ class ScalingViews:
                 failed[source] += number
         warnings = [
             f"{number} pushed sample{'' if number == 1 else 's'} of source {source} had no valid attestation"
-            for source, number in failed.most_common(SOURCES_TOLD)
+            for source, number in failed.most_common(SOURCES_LISTED)
         ]
         more = len(failed) - len(warnings)
         return [*warnings, f"pushed samples of {more} more sources had none either"] if more else warnings

@@ -10,7 +10,7 @@ from typing import Any
 from fleetwarden.adapters.files.documents import find_yaml, read_document
 from fleetwarden.adapters.files.registry import REGISTRY, load_fleet
 from fleetwarden.adapters.files.reloading import NOTIFY, NotifyFile
-from fleetwarden.app.config.route_check import paged_targets, stray_routes
+from fleetwarden.app.config.route_check import paged_targets, unmatched_routes
 from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.errors import Misconfigured, Problem
@@ -115,9 +115,9 @@ def notify_warnings(document: NotifyDocument, folder: Path, fleet: Fleet) -> lis
     used = {name for route in document.routes for name in route.to}
     idle = [name for name in document.targets if name not in used]
     found = [f"{NOTIFY}  target {name} is in no route: it receives no notifications" for name in idle]
-    strays = stray_routes(document, fleet)
-    found += [f"{NOTIFY}:{route.line}  {warning}" for route, warning in strays]
-    if document.routes and not strays and not paged_targets(document, fleet):
+    unmatched = unmatched_routes(document, fleet)
+    found += [f"{NOTIFY}:{route.line}  {warning}" for route, warning in unmatched]
+    if document.routes and not unmatched and not paged_targets(document, fleet):
         found.append(f"{NOTIFY}  no route matches a critical incident, so an outage pages nobody")
     if any(needs_apprise(folder, target) for target in document.targets.values()) and (problem := library_problem()):
         found.append(f"{NOTIFY}  {problem}")

@@ -134,7 +134,7 @@ def _with_selectors(fleet: Fleet, request: Mapping[str, JsonValue]) -> Fleet:
     return {**fleet, target: {**fleet[target], **given}} if target in fleet else fleet
 
 
-def doubts(kind: str, target: str, fleet: Fleet) -> list[str]:
+def warnings_about(kind: str, target: str, fleet: Fleet) -> list[str]:
     """Warn about a mistyped kind or unknown target."""
     unknown = fleet and target not in (*fleet, WHOLE_FLEET)
     message = f"{target!r} is not in {REGISTRY}: its group and substrate come only from --group and --substrate"
@@ -168,7 +168,7 @@ def try_cases(path: Path, *, policy: Path | None, folder: Path) -> Tried:
         policy=used.source,
         passed=tuple(_name(case) for case, _, problem in results if problem is None),
         failed=tuple(problem for _, _, problem in results if problem is not None),
-        warnings=tuple(doubt for case, ruling, _ in results if (doubt := cases.doubt(used, case, ruling))),
+        warnings=tuple(warning for case, ruling, _ in results if (warning := cases.warning_about(used, case, ruling))),
     )
 
 

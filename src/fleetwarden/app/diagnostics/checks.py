@@ -129,7 +129,7 @@ def failed_releases(tx: Tx) -> list[Finding]:
         for release in history.releases
         if release.runs and release.has_failed and not (release.accepted or release.is_rollback)
     }
-    quarantines = tx.quarantines.standing()
+    quarantines = tx.quarantines.active()
     histories = tx.releases.these(sorted({row.service for row in quarantines}))
     for row in (row for row in quarantines if row.service in histories):
         revision = Revision(version=row.version, definition=row.definition)

@@ -35,11 +35,11 @@ def examine_file(settings: Settings) -> list[Finding]:
         if "*" in group
     ]
     found += [
-        _finding("warning", f"{SSO}: jobs.{job.name}.claims.{path}: {doubt}")
+        _finding("warning", f"{SSO}: jobs.{job.name}.claims.{path}: {warning}")
         for job in config.jobs
         for path, patterns in job.claims.items()
         for pattern in patterns
-        if (doubt := pattern.doubt())
+        if (warning := pattern.warning())
     ]
     if file.exists:
         uri = f"; the redirect URI is {str(settings.fleet_public_url).rstrip('/')}{CALLBACK}" if config.provider else ""

@@ -64,9 +64,9 @@ class EventOperations:
         return source is not None and bool(source.hmac_files)
 
     def submit(
-        self, caller: Callable[[], Caller], delivery: Delivery, told: Callable[[], None] | None = None
+        self, caller: Callable[[], Caller], delivery: Delivery, on_stored: Callable[[], None] | None = None
     ) -> tuple[Ticket, bool]:
-        """Parse a body and queue its events; see `IngestQueue.submit`, also for `told`.
+        """Parse a body and queue its events; see `IngestQueue.submit`, also for `on_stored`.
 
         `caller` is called only for unsigned sources. Raises Unauthenticated, Forbidden, UnreadableEvents, Refused
         (`too_large`), Retryable (`busy`) or StoreUnavailable.
@@ -87,7 +87,7 @@ class EventOperations:
         if delivery.skipped:
             self.admission.refused["alert_skipped"] += len(delivery.skipped)
             log.warning("alerts skipped", count=len(delivery.skipped), first=delivery.skipped[0])
-        return self.admission.submit(sender, events, told)
+        return self.admission.submit(sender, events, on_stored)
 
     def take(self, caller: Caller, delivery: Delivery) -> dict[str, JsonValue]:
         """Submit a body, wait for the commit and return its `taken_view`."""

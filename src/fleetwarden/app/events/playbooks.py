@@ -119,7 +119,7 @@ class Playbooks(Component):
         steps = PlaybookSteps(
             parts.store,
             parts.configuration,
-            parts.sightings,
+            parts.observations,
             parts.gate,
             parts.deferrals,
             parts.refusal,

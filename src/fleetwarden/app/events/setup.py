@@ -97,4 +97,4 @@ class EventIntake(Component):
         if not self.parts.settings.fleet_reconciler:
             return
         for name in services:
-            self.parts.push.told(name)
+            self.parts.push.alerted(name)

@@ -63,7 +63,7 @@ class HandoverOperations:
             service = effective_configuration(tx, files, [name]).last_good_fleet.services[name]
             check_handover(service, observed, mode)
             result = {"service": name, "previous": service.controller_mode, "mode": mode, "replicas": observed.total}
-            held = any(drift.writer == REMOVED_BLOCK for drift in tx.foreign.standing([name]))
+            held = any(drift.writer == REMOVED_BLOCK for drift in tx.foreign.active([name]))
             if service.controller_mode == mode and not held:
                 return {**result, "message": f"{name} is already {mode}"}
             message = f"{name} handed over from {service.controller_mode} to {mode} with replicas: {observed.total}"
@@ -101,7 +101,7 @@ def _effects(tx: Tx, declared: Service) -> list[Command]:
     """The new writer may move the count either way, and an overridden state returns to the declared one."""
     name = declared.name
     effects = handover_commands(name)
-    if any(each.state not in (None, declared.desired) for each in tx.service_overrides.standing([name])):
+    if any(each.state not in (None, declared.desired) for each in tx.service_overrides.active([name])):
         effects += override_commands(name, Pin.CLEAR, declared.replicas, None, declared.desired)
     return effects
 
@@ -113,9 +113,9 @@ def _release(tx: Tx, name: str, person: str) -> None:
     intent = tx.intents.latest(name)
     if intent is not None and intent.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
         supersede(tx, intent, f"handover by {person}")
-    for override in tx.service_overrides.standing([name]):
+    for override in tx.service_overrides.active([name]):
         tx.service_overrides.end(override.seq, how="cleared", by=person)
-    for drift in tx.foreign.standing([name]):
+    for drift in tx.foreign.active([name]):
         if drift.field is ForeignField.REPLICAS:
             end_drift(tx, drift, ForeignState.REPLACED, by=person, note="handover")
 

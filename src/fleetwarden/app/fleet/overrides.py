@@ -151,7 +151,7 @@ class OverrideOperations:
     def _unpinned(self, tx: Tx, name: str, *, count: bool = True, state: bool = True) -> Iterator[Command]:
         """The effects of returning these fields of the active override to their declared values."""
         declared = self._commands.services().get(name)
-        override = next(iter(tx.service_overrides.standing([name])), None)
+        override = next(iter(tx.service_overrides.active([name])), None)
         if declared is None or override is None:
             return
         cleared = (override.replicas if count else None, override.state if state else None)
@@ -186,7 +186,7 @@ class OverrideOperations:
         _refuse_long(reason)
 
         def run(tx: Tx) -> responses.ServiceOverride:
-            known = [override for override in tx.service_overrides.standing() if override.service == name]
+            known = [override for override in tx.service_overrides.active() if override.service == name]
             if not known:
                 raise NotFound(f"{name} has no override", hint="fleetwarden override list shows the active ones")
             if only not in ("", known[0].id):
@@ -218,7 +218,7 @@ class OverrideOperations:
         answer = self._answer(caller, name, ForeignState.REASSERTED, reason)
         files, seen = self._configuration.current(), self._observed(name)
         service = self._store.read(lambda tx: effective_configuration(tx, files, [name])).fleet.services.get(name)
-        stopped = service and seen and is_stopped_by_hand(service, seen) and service.state_wish is None
+        stopped = service and seen and is_stopped_by_hand(service, seen) and service.state_origin is None
         if self._propose is None or not (stopped and service and service.desired is DesiredState.RUNNING):
             return answer
         try:
@@ -238,7 +238,7 @@ class OverrideOperations:
         ends = (ForeignState.HELD,) if to is ForeignState.ADOPTED else (ForeignState.HELD, ForeignState.ADOPTED)
 
         def run(tx: Tx) -> responses.ForeignAnswer:
-            active = [change for change in tx.foreign.standing() if change.service == name]
+            active = [change for change in tx.foreign.active() if change.service == name]
             chosen = [change for change in active if change.status in ends]
             if not chosen:
                 raise NotFound(

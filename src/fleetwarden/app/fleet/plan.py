@@ -42,7 +42,7 @@ class PlanOperations:
         require(caller, Role.VIEWER)
         plan = self._reconciler.plan()
         proposed = {admission.request.target for admission in plan.answers}
-        deferred = {name: status for name, status in plan.standings.items() if status.kind and name not in proposed}
+        deferred = {name: status for name, status in plan.statuses.items() if status.kind and name not in proposed}
         steps = [_step(admission) for admission in plan.answers]
         steps += [
             {
@@ -74,7 +74,7 @@ class PlanOperations:
                     "reason": status.reason + waits.get(name, ""),
                     "block": serializers.block(status.block),
                 }
-                for name, status in sorted(plan.standings.items())
+                for name, status in sorted(plan.statuses.items())
                 if name not in proposed and name not in deferred
             },
         }

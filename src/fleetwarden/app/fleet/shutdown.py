@@ -152,7 +152,7 @@ class FleetShutdown:
 
     def _running(self, services: Sequence[Service], acting: frozenset[str]) -> list[tuple[Service, ObservedService]]:
         live = [service for service in services if service.mode is Mode.LIVE and service.substrate in acting]
-        seen = self._observations.look(live).seen if live else {}
+        seen = self._observations.observe(live).seen if live else {}
         return [
             (service, seen[service.name]) for service in live if service.name in seen and seen[service.name].existing
         ]

@@ -58,7 +58,7 @@ from fleetwarden.wording.progress import summary
 LOGS = "logs"  # the folder for the output of local replicas
 STATES = ("down", "degraded", "unknown", "up", "stopped")  # most urgent first
 SORTS = ("state", "name", "group")
-APPROVALS_TOLD = 3  # additional approvals listed per service; the rest are counted
+APPROVALS_LISTED = 3  # additional approvals listed per service; the rest are counted
 _EXPLAINED_BY_ROLLOUT = ("as_declared", "prepared", "busy", "starting")  # reason codes that add nothing to it
 _CONSEQUENCES = {LOGS: "", SIGNALS: ", so the services that need it are not scaled"}
 
@@ -109,10 +109,10 @@ class _Rows:
         self.decisions: Mapping[str, ActionDecision] = tx.decisions.latest_by_target(names)
         self.executions: Mapping[str, ActionExecution] = tx.executions.latest_by_target(names)
         self.overrides = {
-            override.service: fleet_overrides.override_view(override) for override in tx.service_overrides.standing()
+            override.service: fleet_overrides.override_view(override) for override in tx.service_overrides.active()
         }
         self.foreign: dict[str, list[ForeignChange]] = {}
-        for change in tx.foreign.standing():
+        for change in tx.foreign.active():
             self.foreign.setdefault(change.service, []).append(fleet_overrides.change_view(change))
         self.scaling = tx.autoscale_rows.all()
         self.intents = tx.intents.latest_of(names)
@@ -385,7 +385,7 @@ class FleetViews:
         ):
             return ReconcileStatus(code="host_silent", reason=f"{self._why_unobserved(host)}, so no action is taken")
         if self.reconciles(service.name):
-            return self._reconciler.standing(service.name)
+            return self._reconciler.status_of(service.name)
         now = converge(service, seen)
         if isinstance(now, NoAction):
             return ReconcileStatus(code=now.code, reason=now.reason)
@@ -443,7 +443,7 @@ class FleetViews:
         if (column := sort.removeprefix("-")) not in ("", *SORTS):
             raise Misconfigured(f"invalid sort: {sort[:40]!r}; expected one of {', '.join(SORTS)}")
         services = self._configuration.current().last_good_fleet.services
-        now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.standing()))
+        now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.active()))
         desired = {override.service: override.state for override in overrides}
         symptoms = self._store.read(lambda tx: self._symptoms(tx, list(services)))
         oldest, last = now - self._age_max, self._observations.last()
@@ -682,7 +682,7 @@ def _also_waiting(service: Service, others: Sequence[ActionApproval]) -> list[st
     """List other pending approvals, such as a restart that waits alongside a rollback."""
     pending = [approval for approval in others if approval.status is ApprovalState.PENDING]
     notes = []
-    for approval in pending[:APPROVALS_TOLD]:
+    for approval in pending[:APPROVALS_LISTED]:
         params = approval.request.params
         description = ", ".join(
             [approval.request.kind, *(f"{key} {params[key]}" for key in ("version", "replicas") if key in params)]
@@ -743,7 +743,7 @@ def _reason(status: ReconcileStatus | None, reconciler_on: bool) -> str:
 
 def _desired_count(service: Service, seen: ObservedService | None) -> int:
     """An adopted workload has the count that it was found with, until a file, an override or a scale sets one."""
-    never_scaled = service.replicas_unmanaged and service.count_wish is None and service.declared_replicas is None
+    never_scaled = service.replicas_unmanaged and service.count_origin is None and service.declared_replicas is None
     if seen is None or not (service.count_as_found or never_scaled):
         return service.replicas
     return seen.total if service.scaling is None else max(seen.total, service.scaling.min)

@@ -27,8 +27,8 @@ class Incidents(Component):
         self._recorder = recorder.FaultRecorder(
             parts.store,
             parts.configuration,
-            statuses=parts.reconciler.standings if self._reconciling else None,
-            seen=parts.sightings.last,
+            statuses=parts.reconciler.statuses if self._reconciling else None,
+            seen=parts.observations.last,
             is_answering=parts.is_answering,
             lease=parts.reconciler_lease if self._reconciling else lambda: self._fence,
             captures=parts.captures,

@@ -96,7 +96,7 @@ class LedgerExport:
         if at.phase == "checkpoint":
             return self._signed(after)
         kind = at.phase.removeprefix("stray-")
-        lost, following = tx.ledger.strays(kind, after, SCAN)
+        lost, following = tx.ledger.unchained(kind, after, SCAN)
         items = [{"type": "stray", "kind": kind, "ref": seq} for seq in lost]
         return _Page(items=items, after=None if following is None else str(following))
 

@@ -1,7 +1,7 @@
 """Reports a step of the wall clock: in `status` and `doctor` for a day, and in one notification."""
 
 from fleetwarden.domain.identifiers import SECOND, Micros, moment
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.wall_time import ClockStep
@@ -21,7 +21,7 @@ def step_warning(time: Timekeeper) -> str:
 
 
 def _reason(step: ClockStep) -> Reason:
-    code = Told.CLOCK_SET_FORWARD if step.size > 0 else Told.CLOCK_SET_BACK
+    code = NoticeCode.CLOCK_SET_FORWARD if step.size > 0 else NoticeCode.CLOCK_SET_BACK
     return code.of(size_s=round(abs(step.size) / SECOND), at=f"{moment(step.at + step.offset):%Y-%m-%d %H:%M:%S} UTC")
 
 

@@ -45,7 +45,7 @@ class Notifications(Component):
         self.notifier = parts.notifier if by_hand else DeadlineNotifier(parts.clock, parts.notifier)
         self.messenger = NotificationRelay(parts.store, self.notifier)
         quiet = partial(is_quiet, parts.settings.config_dir)
-        surroundings = Surroundings(self._service_of, parts.sightings.last_of, local_zone(os.environ), quiet)
+        surroundings = Surroundings(self._service_of, parts.observations.last_of, local_zone(os.environ), quiet)
         self.router = NotificationRouter(parts.store, self.file, surroundings)
         self.sender = NotificationSender(
             parts.store,

@@ -4,14 +4,14 @@ from enum import StrEnum, auto
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
-from fleetwarden.domain.watches.watch import OnFail, Sight, WatchStatus
+from fleetwarden.domain.watches.watch import OnFail, ProbeResult, WatchStatus
 
 
 class Probe(TypedDict):
     """One probe, or the first of several with the same result."""
 
     at: Time
-    sight: Sight
+    sight: ProbeResult
     ready: int
     total: int
     version: str | None

@@ -19,7 +19,7 @@ from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.approvers import progress, vote_problem
 from fleetwarden.domain.policy.authors import Author
@@ -109,7 +109,7 @@ class RolloutControl:
                 tx.after_commit(self._wakes.waker(EXECUTOR))
             notice = Notice(
                 kind=NoticeKind.ROLLOUT,
-                reason=Told.ROLLOUT_COMMANDED.of(result=message, by=why),
+                reason=NoticeCode.ROLLOUT_COMMANDED.of(result=message, by=why),
                 actor=caller.person,
                 subject=name,
                 facts={"subcommand": command},

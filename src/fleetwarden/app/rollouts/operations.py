@@ -18,7 +18,7 @@ from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
 from fleetwarden.domain.images import parse_reference
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.authors import version_goal
 from fleetwarden.domain.policy.commands import (
@@ -114,7 +114,7 @@ class QuarantineOperations:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
 
         def run(tx: Tx) -> list[JsonValue]:
-            active = [quarantine for quarantine in tx.quarantines.standing() if quarantine.service == service]
+            active = [quarantine for quarantine in tx.quarantines.active() if quarantine.service == service]
             if not active:
                 raise NotFound(
                     f"no version of {service!r} is in quarantine",
@@ -128,7 +128,7 @@ class QuarantineOperations:
             named = ", ".join(quarantine.version for quarantine in cleared)
             notice = Notice(
                 kind=NoticeKind.ROLLOUT,
-                reason=Told.QUARANTINE_CLEARED.of(by=caller.person, versions=named, why=reason),
+                reason=NoticeCode.QUARANTINE_CLEARED.of(by=caller.person, versions=named, why=reason),
                 actor=caller.person,
                 subject=service,
                 severity="warning",
@@ -156,7 +156,7 @@ class QuarantineOperations:
 
 def _released(tx: Tx, service: str) -> list[Command]:
     """Return the deploys that a service's quarantines block: its own, and those of followers of the same images."""
-    references = (parse_reference(each.version) for each in tx.quarantines.standing() if each.service == service)
+    references = (parse_reference(each.version) for each in tx.quarantines.active() if each.service == service)
     repositories = {reference.repository for reference in references if reference is not None}
     blocked = (each for each in tx.updates.all().values() if each.state is UpdateState.FAILED)
     followers = (each.service for each in blocked if each.repository in repositories)

@@ -26,7 +26,7 @@ class Rollouts(Component):
         rollbacks = RollbackFollowUp(
             parts.store,
             parts.configuration,
-            parts.sightings,
+            parts.observations,
             parts.gate,
             acting=parts.acting,
             refusal=parts.refusal,
@@ -39,14 +39,14 @@ class Rollouts(Component):
             parts.wakes,
             parts.gate.texts,
             skew_s=settings.ledger_skew_s,
-            patience=approval_validity_of(settings),
+            validity=approval_validity_of(settings),
         )
         scale_backs = ScaleBackFollowUp(parts.store, parts.configuration, intents, acting=parts.acting)
-        self.follow_up = WatchFollowUp(parts.store, parts.configuration, parts.sightings, rollbacks, scale_backs)
+        self.follow_up = WatchFollowUp(parts.store, parts.configuration, parts.observations, rollbacks, scale_backs)
         self.watches = DeployWatches(
             parts.store,
             parts.configuration,
-            parts.sightings,
+            parts.observations,
             parts.provider,
             self.follow_up.step,
             holder=parts.holder,

@@ -51,7 +51,7 @@ class AdminTokenFile:
         self._apply = apply
         self._reported = ""
 
-    def look(self) -> bool:
+    def refresh(self) -> bool:
         """Apply the secret if it changed, and return whether it did. If `apply` raises, the next call retries."""
         try:
             fresh = read_secret(self._file)

@@ -86,7 +86,7 @@ class UpdateChoices:
         """
         self._require(caller, name)
         causes = tuple(HoldCause) if only is None else only
-        quarantines = self._store.read(lambda tx: tx.quarantines.standing([name]))
+        quarantines = self._store.read(lambda tx: tx.quarantines.active([name]))
         if quarantined := [each for each in map(update_holds.hold_of_quarantine, quarantines) if each.cause in causes]:
             self._quarantines.clear(caller, name, reason=reason.strip() or "its holds were lifted")
 

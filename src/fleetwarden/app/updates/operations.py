@@ -124,7 +124,7 @@ def _items(tx: Tx, updates: Sequence[Update]) -> list[responses.Update]:
     repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
     names = version_names(tx, [each.service for each in updates], present=True)
     stored, now = holds_by_service(tx), tx.now()
-    for row in tx.quarantines.standing():
+    for row in tx.quarantines.active():
         stored.setdefault(row.service, []).append(hold_of_quarantine(row))
     holds = {each.service: applying(stored.get(each.service, ()), each, now, requested_at) for each in updates}
     return [

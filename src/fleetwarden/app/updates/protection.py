@@ -30,7 +30,7 @@ class ProtectionOperations:
         """Return the record of a service's next update. Unless it is to be `fresh`, no engine is asked."""
         if not service.capabilities.adopts:
             return None
-        seen = (self._observations.look_at(service) if fresh else None) or self._observations.last_of(service.name)
+        seen = (self._observations.observe_one(service) if fresh else None) or self._observations.last_of(service.name)
         return None if seen is None else self._store.read(lambda tx: self._view(tx, seen))
 
     def of_followers(self, caller: Caller) -> Mapping[str, responses.Protection]:

@@ -35,7 +35,7 @@ class Updates(Component):
             parts.ids,
             parts.store,
             parts.configuration,
-            parts.sightings,
+            parts.observations,
             parts.gate,
             parts.deferrals,
             self._poller,

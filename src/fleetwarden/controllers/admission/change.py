@@ -119,7 +119,7 @@ def removed_twin(tx: Tx, request: ActionRequest, removed: Collection[str]) -> st
                 f"{name} has the same definition, and was removed from the registry without being stopped (to stop it "
                 "first, declare it again with desired: stopped)"
             )
-        if tx.service_overrides.standing([name]):
+        if tx.service_overrides.active([name]):
             return f"{name} has the same definition, and was removed from the registry while an override stopped it"
     return ""
 

@@ -23,7 +23,7 @@ from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reasons import Reason
@@ -165,7 +165,7 @@ class DriftDetector:
             and observed.status is not ServiceStatus.UNKNOWN
         ]
         held = [
-            hold for hold in tx.foreign.standing() if (hold.writer, hold.status) == (REMOVED_BLOCK, ForeignState.HELD)
+            hold for hold in tx.foreign.active() if (hold.writer, hold.status) == (REMOVED_BLOCK, ForeignState.HELD)
         ]
         held = [hold for hold in held if hold.service in seen and hold.service in services]
         return removed, [hold for hold in held if services[hold.service].scaling]
@@ -183,10 +183,8 @@ class DriftDetector:
                 continue
             if native and observed.total == service.replicas:
                 continue
-            overridden = any(
-                override.replicas is not None for override in tx.service_overrides.standing([service.name])
-            )
-            if overridden or any(hold.field is ForeignField.REPLICAS for hold in tx.foreign.standing([service.name])):
+            overridden = any(override.replicas is not None for override in tx.service_overrides.active([service.name]))
+            if overridden or any(hold.field is ForeignField.REPLICAS for hold in tx.foreign.active([service.name])):
                 continue
             draft = ForeignDraft(
                 service=service.name,
@@ -218,8 +216,8 @@ class DriftDetector:
 
     def _record(self, tx: Tx, finding: _Finding) -> None:
         name = finding.service.name
-        held = [drift for drift in tx.foreign.standing() if drift.service == name and drift.status is ForeignState.HELD]
-        autoscaled = finding.service.scaling is not None and finding.service.count_wish is None
+        held = [drift for drift in tx.foreign.active() if drift.service == name and drift.status is ForeignState.HELD]
+        autoscaled = finding.service.scaling is not None and finding.service.count_origin is None
         conflict = next((drift for drift in held if drift.pauses and drift.field is ForeignField.REPLICAS), None)
         for change in finding.changes:
             agreed = asked_for(finding.service, change)
@@ -265,7 +263,7 @@ def _writer(observed: ObservedService, field: ForeignField) -> str:
 
 def _undone(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -> list[ForeignChange]:
     """Held changes of the version after which the service runs the declared or adopted one again."""
-    versions = [drift for drift in tx.foreign.standing() if drift.field is ForeignField.VERSION]
+    versions = [drift for drift in tx.foreign.active() if drift.field is ForeignField.VERSION]
     adopted = {drift.service: drift.after for drift in versions if drift.status is ForeignState.ADOPTED}
     return [
         drift
@@ -281,7 +279,7 @@ def _undone(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -
 
 def _restarted_stops(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -> list[ForeignChange]:
     """Return the adopted stops of services that have been started since, and for which no file declares a count."""
-    stops = (drift for drift in tx.foreign.standing() if drift.field is ForeignField.STATE)
+    stops = (drift for drift in tx.foreign.active() if drift.field is ForeignField.STATE)
     services = files.fleet.services
     return [
         stop
@@ -341,7 +339,7 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
 
 def _foreign(service: Service, before: Baseline, observed: ObservedService) -> tuple[Change, ...]:
     """Drift since the baseline, except in fields that another controller owns or that are left as found."""
-    starts_anew = service.scaling is not None and service.count_wish is None and _is_recreated(before, observed)
+    starts_anew = service.scaling is not None and service.count_origin is None and _is_recreated(before, observed)
     ignored = {
         ForeignField.REPLICAS: service.count_as_found or not_ours(service, Kind.SCALE) is not None or starts_anew,
         ForeignField.VERSION: service.capabilities.adopts and not service.version,
@@ -354,7 +352,7 @@ def _is_recreated(before: Baseline, observed: ObservedService) -> bool:
 
 
 def _resumed(tx: Tx, name: str) -> None:
-    for drift in tx.foreign.standing():
+    for drift in tx.foreign.active():
         if drift.service == name and drift.field is ForeignField.STATE and drift.status is ForeignState.HELD:
             _end(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
 
@@ -407,16 +405,16 @@ def _notify(tx: Tx, change: ForeignChange, *, autoscaled: bool = False) -> None:
     log.warning("foreign change", service=name, field=change.field.value, before=change.before, after=change.after)
 
 
-def _code_of(change: ForeignChange, *, autoscaled: bool) -> Told | Found:
+def _code_of(change: ForeignChange, *, autoscaled: bool) -> NoticeCode | Found:
     """Return what the plane does about the drift."""
     of_autoscaled_count = autoscaled and change.field is ForeignField.REPLICAS
     if change.status is ForeignState.AGREED:
-        return Told.DRIFT_AGREED
+        return NoticeCode.DRIFT_AGREED
     if change.pauses and of_autoscaled_count:
         return Found.DRIFT_REPEATED_OF_AUTOSCALED_COUNT
     if change.pauses:
         return Found.DRIFT_REPEATED_WHILE_AUTOSCALED if autoscaled else Found.DRIFT_REPEATED
-    return Told.DRIFT_OF_AUTOSCALED_COUNT if of_autoscaled_count else Told.DRIFT_KEPT
+    return NoticeCode.DRIFT_OF_AUTOSCALED_COUNT if of_autoscaled_count else NoticeCode.DRIFT_KEPT
 
 
 def expire_overrides(tx: Tx) -> int:
@@ -429,7 +427,7 @@ def expire_overrides(tx: Tx) -> int:
             tx,
             "override",
             override.service,
-            Told.OVERRIDE_EXPIRED.of(by=override.by, setting=override.words),
+            NoticeCode.OVERRIDE_EXPIRED.of(by=override.by, setting=override.words),
             override.id,
             {"override": override.id, "how": "expired"},
         )
@@ -440,7 +438,7 @@ def expire_overrides(tx: Tx) -> int:
             tx,
             "foreign_change",
             change.service,
-            Told.DRIFT_HOLD_ENDED.of(service=change.service, change=change.words),
+            NoticeCode.DRIFT_HOLD_ENDED.of(service=change.service, change=change.words),
             change.id,
             {"change": change.id, "status": ForeignState.LAPSED.value},
         )

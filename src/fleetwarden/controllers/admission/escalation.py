@@ -15,7 +15,7 @@ from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notices import Notice, Told, act_of
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
@@ -67,7 +67,7 @@ def escalate_for_approval(
 def _notify(tx: Tx, request: ActionRequest, why: str, ruling: str) -> None:
     notice = Notice(
         kind=NoticeKind.ESCALATION,
-        reason=Told.ACTION_NEEDS_OPERATOR.of(action=act_of(request), why=why, ruling=ruling),
+        reason=NoticeCode.ACTION_NEEDS_OPERATOR.of(action=act_of(request), why=why, ruling=ruling),
         actor=request.requested_by,
         subject=request.target,
         severity="error",

@@ -40,7 +40,7 @@ from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, Told, act_of, approval_notice
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of, approval_notice
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, describe_needed, needed_for
@@ -464,7 +464,7 @@ def _notify_of_approval(tx: Tx, approval: ActionApproval, decision: ActionDecisi
     """Give one reason, and the action's purpose as its cause if a risk or a limit has taken its place."""
     request = approval.request
     why = approval_obstacle(approval, decision) or request.reason
-    reason = Told.APPROVAL_REQUESTED.of(
+    reason = NoticeCode.APPROVAL_REQUESTED.of(
         action=act_of(request),
         why=why,
         lasting="" if request.lasting_effect in why else request.lasting_effect,
@@ -480,7 +480,7 @@ def _notify_break_glass(tx: Tx, decision: ActionDecision) -> None:
     request = decision.request
     if request.break_glass:
         passed = "rate" if decision.numbers.get("rate", {}).get("break_glass") else ""
-        reason = Told.BREAK_GLASS_USED.of(
+        reason = NoticeCode.BREAK_GLASS_USED.of(
             action=act_of(request),
             by=request.requested_by,
             verdict=decision.verdict.value,

@@ -66,13 +66,13 @@ class Stage(Flag):
 class IntentLimits(Record):
     """Intent time limits.
 
-    `max_age_s` bounds an accepted intent's wait, `skew_s` how far ledger times may be in the future, and `patience` the
+    `max_age_s` bounds an accepted intent's wait, `skew_s` how far ledger times may be in the future, and `validity` the
     age of an approval's evidence.
     """
 
     max_age_s: float = 300.0
     skew_s: float = 5.0
-    patience: ApprovalValidity = ApprovalValidity()
+    validity: ApprovalValidity = ApprovalValidity()
 
 
 _DEFAULT_LIMITS = IntentLimits()
@@ -154,8 +154,8 @@ def registry_readable(context: PolicyContext, subject: Subject) -> Block | None:
 
 def count_free(context: PolicyContext, subject: Subject) -> Block | None:
     service = _service(context, subject)
-    if service is not None and service.count_wish is not None:
-        return subject.blocked(Cause.PINNED, f"its count is pinned by {service.count_wish.words}")
+    if service is not None and service.count_origin is not None:
+        return subject.blocked(Cause.PINNED, f"its count is pinned by {service.count_origin.words}")
     if service is not None and service.desired is DesiredState.STOPPED:
         return subject.blocked(Cause.PINNED, "its desired state is stopped")
     return None
@@ -343,7 +343,7 @@ def samples_fresh(context: PolicyContext, subject: Subject) -> Block | None:
     if age >= int(subject.limits.max_age_s * SECOND):
         reason = f"accepted {seconds(age):.0f} s ago and not executed: its samples are stale"
         return subject.blocked(Cause.INVALID, reason)
-    return subject.blocked(Cause.LOAD_CHANGED, evidence_gone(context.tx, row, subject.limits.patience))
+    return subject.blocked(Cause.LOAD_CHANGED, evidence_gone(context.tx, row, subject.limits.validity))
 
 
 def cooldown_over(context: PolicyContext, subject: Subject) -> Block | None:

@@ -26,7 +26,7 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag, unpinned, with_image_id
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.releases.application_release import key_of
 from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, History, Origin, Release
@@ -192,7 +192,7 @@ def _need(
 
 def _withdraw_quarantine(tx: Tx, name: str, release: Release) -> None:
     releases.not_judged(tx, name, release)
-    for row in tx.quarantines.standing([name]):
+    for row in tx.quarantines.active([name]):
         if row.watch_seq == release.watch_seq:
             tx.quarantines.clear(row.seq, by="deploy_watch", note="the earlier version fails too")
 
@@ -256,12 +256,14 @@ def _announce(
     after = release.name if before != old else new
     change = "a changed image or configuration" if before == after else f"{after} in place of {before}"
     undoes = undoes_own_change(history, release)
-    code, severity = (Told.RELEASED_OUTSIDE_UNDOING, "warning") if undoes else (Told.RELEASED_OUTSIDE, "info")
+    code, severity = (
+        (NoticeCode.RELEASED_OUTSIDE_UNDOING, "warning") if undoes else (NoticeCode.RELEASED_OUTSIDE, "info")
+    )
     update = undoes and earlier[0].origin is Origin.FOLLOW and earlier[0].failure is None and not same_tag(old, new)
     if update and may_hold_data(service, observed, needs_volume=earlier[0].migrated or bool(service.depends_on)):
-        code, severity = Told.DOWNGRADED_OUTSIDE, "critical"
+        code, severity = NoticeCode.DOWNGRADED_OUTSIDE, "critical"
     if has_returned(history, release):
-        code, severity = Told.FAILED_RELEASE_RETURNED, "critical"
+        code, severity = NoticeCode.FAILED_RELEASE_RETURNED, "critical"
     notice = Notice(
         kind=NoticeKind.ROLLOUT,
         reason=code.of(service=name, change=change, image=unpinned(old), tool=release.tool or "another tool"),

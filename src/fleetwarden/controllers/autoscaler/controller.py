@@ -99,7 +99,7 @@ class Autoscaler:
             store, acting, declared=declared, skew_s=skew_s, refusal=refusal, idle=self._idle
         )
         self._rows = StatusWriter(store)
-        self._questions = PendingScaleApprovals(store, writer.patience)
+        self._questions = PendingScaleApprovals(store, writer.validity)
         self.shadowing, self._missing = ShadowRecorder(store), MissingReplicaDetector(store)
         self._shortfalls = ShortfallNotifier(store)
         self._lost_signals = LostSignalNotifier(store)
@@ -127,7 +127,7 @@ class Autoscaler:
         self.last: AutoscaleEvaluation | None = None
         self.counts: Counter[str] = Counter()  # services by reason, over all ticks: a metric
 
-    def standing(self, name: str) -> ServiceEvaluation | None:
+    def evaluation_of(self, name: str) -> ServiceEvaluation | None:
         """Return the service's evaluation from this plane's last tick, or None."""
         with self._lock:
             snapshot, blocked = self._rows.told, self._why
@@ -167,7 +167,7 @@ class Autoscaler:
         services = {
             name: service for name in self._table.names if (service := effective.fleet.services.get(name)) is not None
         }
-        observation = self._observations.look(list(services.values()))
+        observation = self._observations.observe(list(services.values()))
         seen = {
             name: observed
             for name, observed in observation.seen.items()
@@ -194,7 +194,7 @@ class Autoscaler:
         inputs.explain(self._table, verdicts)
         self.shadowing.note(self._table, services, inputs.columns, verdicts, observation.at, fence)
         self._missing.note(self._table, services, inputs.columns, observation.at, fence)
-        self._questions.look(self._table, inputs.columns, verdicts, observation.at, fence)
+        self._questions.review(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
         self._note_waits(inputs, verdicts, fence)
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)

@@ -342,8 +342,8 @@ def _skip_reason(
         return Reason.SKIP_INVALID, f"its scaling block is invalid ({detail}): the count is unchanged"
     if service.desired is DesiredState.STOPPED:
         return Reason.SKIP_STOPPED, "its desired state is stopped"
-    if service.count_wish is not None:
-        return Reason.SKIP_OVERRIDE, f"its count is pinned by {service.count_wish.words}"
+    if service.count_origin is not None:
+        return Reason.SKIP_OVERRIDE, f"its count is pinned by {service.count_origin.words}"
     if block.paused:
         return Reason.SKIP_PAUSED, "scaling.paused is set"
     if (rollout := rollouts.get(service.name)) is not None:

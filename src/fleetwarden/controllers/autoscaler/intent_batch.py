@@ -116,7 +116,7 @@ class IntentBatch:
         self._configuration = context.configuration
         self._fence = fence
         self._limits = limits
-        self._validity = limits.patience
+        self._validity = limits.validity
         self._latest = tx.intents.latest_of([proposal.service.name for proposal in proposals])
         self._approvals: dict[tuple[str, str], ActionApproval] = {
             (approval.request.kind, approval.request.target): approval

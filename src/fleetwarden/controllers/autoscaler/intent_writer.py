@@ -35,7 +35,7 @@ INTENT_MAX_AGE_S = 300.0  # default limit on how long an accepted intent may wai
 class IntentWriter:
     """Writes intents.
 
-    A ledger time more than `skew_s` in the future makes the cooldown unknown. `patience` limits how often approval is
+    A ledger time more than `skew_s` in the future makes the cooldown unknown. `validity` limits how often approval is
     requested again.
     """
 
@@ -47,14 +47,14 @@ class IntentWriter:
         texts: ConfigSnapshots,
         *,
         skew_s: float = 5.0,
-        patience: ApprovalValidity | None = None,
+        validity: ApprovalValidity | None = None,
     ) -> None:
         self._store = store
         self._configuration = configuration
         self._wakes = wakes
         self._texts = texts
         self._skew_s = skew_s
-        self.patience = patience or ApprovalValidity()
+        self.validity = validity or ApprovalValidity()
         self._queries = QuerySnapshots()
 
     def put(
@@ -74,7 +74,7 @@ class IntentWriter:
             context = inputs.open(tx, names, lock=Lock.EXCLUSIVE, fence=fence)
             tx.executions.rebuild(names, tx.now() - REBUILD_SPAN)
             self._texts.keep(tx, context.configuration)
-            batch = IntentBatch(context, fence, proposals, IntentLimits(skew_s=self._skew_s, patience=self.patience))
+            batch = IntentBatch(context, fence, proposals, IntentLimits(skew_s=self._skew_s, validity=self.validity))
             spent = 0
             for proposal in proposals:
                 if most is not None and spent >= most:
@@ -135,7 +135,7 @@ class IntentWriter:
             )
             supersede(tx, row, reason)
             return 1
-        if refused is None and unfit(want_of(row), tx.now(), self.patience) is not None:
+        if refused is None and unfit(want_of(row), tx.now(), self.validity) is not None:
             return 0  # a later tick either confirms or withdraws it
         if refused is None:
             tx.intents.move(row, IntentState.INTENT_ACCEPTED, note="its maintenance window is open")

@@ -29,7 +29,7 @@ from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Store, Tx
 
 KEPT_AFTER: Micros = 60 * SECOND  # an ordinary change is over by then, and writes nothing
-TOLD_AFTER: Micros = 600 * SECOND
+WARN_AFTER: Micros = 600 * SECOND
 AT_ONCE: Final = 64  # services written per transaction and notified per tick
 
 _OTHERS = (Reason.SKIP_STOPPED, Reason.SKIP_ROLLOUT, Reason.SKIP_INVALID)  # no shortfall, or handled elsewhere
@@ -110,7 +110,7 @@ class MissingReplicaDetector:
     def _is_due(self, name: str, since: Micros, at: Micros) -> bool:
         assert self._kept is not None
         kept = self._kept.get(name)
-        return kept is None or (not kept.announced and at - since >= TOLD_AFTER)
+        return kept is None or (not kept.announced and at - since >= WARN_AFTER)
 
     def _write(
         self, table: BlockTable, columns: Seen, gone: Sequence[str], due: Sequence[int], at: Micros, fence: LeaseFence
@@ -134,7 +134,7 @@ def _concern(name: str, columns: Seen, row: int, since: Micros, at: Micros) -> C
         reason=Found.REPLICAS_MISSING.of(ready=ready, wanted=wanted, minutes=minutes, since=since),
         severity="error",
         since=since,
-        due_at=since + TOLD_AFTER,
+        due_at=since + WARN_AFTER,
         facts={
             "incident": "not_placed",
             "wanted": wanted,
@@ -157,7 +157,7 @@ def _keep(
     for shortfall in shortfalls:
         intent = latest.get(shortfall.name)
         if intent is not None and intent.state in _WATCHED:  # its watch will notify if needed
-            found = replace(shortfall, due_at=max(shortfall.due_at, at + TOLD_AFTER))
+            found = replace(shortfall, due_at=max(shortfall.due_at, at + WARN_AFTER))
         else:
             found = replace(shortfall, announced=shortfall.due_at <= at and _already_reported(intent, shortfall.since))
         notified += concerns.report(tx, found)

@@ -94,7 +94,7 @@ class ProposalBuilder:
         self,
         table: BlockTable,
         services: Mapping[str, Service],
-        look: Observation,
+        observation: Observation,
         inputs: TickInputs,
         verdicts: Verdicts,
         chosen: Sequence[int],
@@ -104,8 +104,8 @@ class ProposalBuilder:
             return {}
         names = [table.names[row] for row in chosen]
         with_behavior = [table.names[row] for row in chosen if table.with_behavior[row]]
-        last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, with_behavior, look.at))
-        floors = inputs.columns.floors(table, look.at)
+        last, unsettled, changes = self._store.read(lambda tx: _ledger(tx, names, with_behavior, observation.at))
+        floors = inputs.columns.floors(table, observation.at)
         shrinking = [table.names[row] for row in chosen if verdicts.desired[row] < inputs.columns.current[row]]
         adopted = [name for name in shrinking if services[name].capabilities.adopts]
         histories = self._store.read(lambda tx: {name: tx.releases.of(name) for name in adopted}) if adopted else {}
@@ -115,13 +115,13 @@ class ProposalBuilder:
             current, desired = int(inputs.columns.current[row]), int(verdicts.desired[row])
             pause = cooldown(
                 last.get(name),
-                look.at,
+                observation.at,
                 block.cooldown_s(up=desired > current, from_zero=current == 0),
                 unsettled=unsettled.get(name, ""),
                 skew_s=self._skew_s,
             )
             if pause.state is CooldownState.OVER and name in histories:
-                pause = first_cooldown(block, histories[name], look.seen[name], last.get(name), look.at)
+                pause = first_cooldown(block, histories[name], observation.seen[name], last.get(name), observation.at)
             if pause.state is not CooldownState.OVER:
                 running = pause.state is CooldownState.RUNNING
                 self.cooling[name] = pause
@@ -130,16 +130,18 @@ class ProposalBuilder:
             reason, floor = Reason(int(verdicts.reason[row])), int(floors[row])
             desired, reason = with_rates(block, current, desired, reason, changes.get(name, ()), floor)
             if block.behavior is not None and current <= desired < verdicts.desired[row]:
-                self.retry_after(next_increase_s(block.behavior, [*changes[name], (0, desired - current)]), look.at)
+                self.retry_after(
+                    next_increase_s(block.behavior, [*changes[name], (0, desired - current)]), observation.at
+                )
             verdicts.desired[row], verdicts.reason[row] = desired, reason
             if desired == current:
                 continue
-            desired, blocked = self._feasible(services[name], look.seen[name], current, desired)
+            desired, blocked = self._feasible(services[name], observation.seen[name], current, desired)
             verdicts.desired[row] = desired
             if blocked is not None:
                 _hold(verdicts, inputs, row, blocked[0])
                 inputs.skipped[row] = blocked[1]
-                self.retry_after(waits.POLL_S if blocked[0] is Reason.BUSY and block.poll_s else None, look.at)
+                self.retry_after(waits.POLL_S if blocked[0] is Reason.BUSY and block.poll_s else None, observation.at)
                 continue
             found[name] = ScaleCandidate(
                 service=services[name],
@@ -206,14 +208,17 @@ class ProposalBuilder:
             dry_run=service.mode is Mode.DRY_RUN,
         )
 
-    def proposals(self, movers: Sequence[ScaleCandidate], look: Observation) -> list[ScaleProposal]:
+    def proposals(self, movers: Sequence[ScaleCandidate], observation: Observation) -> list[ScaleProposal]:
         """The proposals of these services, each on the revision that is the latest now."""
         names = [mover.service.name for mover in movers]
         latest = self._store.read(lambda tx: tx.intents.latest_of(names))
-        evidences = EvidenceBuilder(self._declared, look.at)
+        evidences = EvidenceBuilder(self._declared, observation.at)
         return [
             self._proposal(
-                mover, look, evidences, 0 if (row := latest.get(mover.service.name)) is None else row.intent.revision
+                mover,
+                observation,
+                evidences,
+                0 if (row := latest.get(mover.service.name)) is None else row.intent.revision,
             )
             for mover in movers
         ]
@@ -342,7 +347,7 @@ def _floor(service: Service, floor: int, fallback: int) -> str:
     if floor > service.scaling.min and service.scaling.schedules:
         return "a scheduled minimum"
     # A person's override sets a state or a count, and one with a count ends autoscaling.
-    by_playbook = service.override and service.state_wish is None
+    by_playbook = service.override and service.state_origin is None
     return f"the minimum that a playbook has set ({service.override})" if by_playbook else "its minimum"
 
 

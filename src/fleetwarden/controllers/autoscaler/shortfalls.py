@@ -52,7 +52,7 @@ class ShortfallNotifier(LastingCondition):
 
     def _has_lost_cause(self, concern: Concern, services: Mapping[str, Service], /) -> bool:
         service = services.get(concern.subject)
-        return concern.facts.get("cause") == _OVERRIDDEN and service is not None and service.count_wish is None
+        return concern.facts.get("cause") == _OVERRIDDEN and service is not None and service.count_origin is None
 
 
 def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:

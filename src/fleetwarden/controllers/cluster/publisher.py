@@ -82,11 +82,11 @@ class Publisher:
         services = list(configuration.last_good_fleet.services.values())
         now = self._monotonic()
         if not host_only and now - self._fleet_at >= self._fleet_every_s:
-            observation = self._observations.look(services)
+            observation = self._observations.observe(services)
             self._looked(services, observation)
             self._fleet_at = now
         elif (services := [service for service in services if service.host == self._host]) or host_only:
-            observation = self._observations.look(services)
+            observation = self._observations.observe(services)
         else:
             return False
         own = {

@@ -20,7 +20,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.contract.lifecycle import OutcomeEvidence, OutcomeStatus
 from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx
 
@@ -131,7 +131,9 @@ def _notify_failover(tx: Tx, leases: ShardLeases, moves: Mapping[int, str]) -> N
         hosts = ", ".join(sorted(set(map(host_of, lost.values()))))
         notice = Notice(
             kind=NoticeKind.SHARD_FAILOVER,
-            reason=Told.SHARDS_MOVED.of(hosts=hosts, moves=_described({number: moves[number] for number in lost})),
+            reason=NoticeCode.SHARDS_MOVED.of(
+                hosts=hosts, moves=_described({number: moves[number] for number in lost})
+            ),
             actor=CADENCE,
             severity="warning",
             facts={"incident": "shard_failover", "shards": sorted(lost)},

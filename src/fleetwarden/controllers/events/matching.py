@@ -61,7 +61,7 @@ def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
         return event
 
     def find(tx: Tx) -> FleetEvent:
-        states = [*tx.events.standing([event.alert, f"{event.format}:{event.fingerprint}"]).values()]
+        states = [*tx.events.states_of([event.alert, f"{event.format}:{event.fingerprint}"]).values()]
         if any(state.firing and state.alert == event.alert for state in states):
             return event
         for opened in _openers(tx, event, states):
@@ -72,7 +72,7 @@ def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
 
 
 def _of_monitor(tx: Tx, event: FleetEvent, monitor: str) -> FleetEvent:
-    if any(state.firing for state in tx.events.standing([event.alert]).values()):
+    if any(state.firing for state in tx.events.states_of([event.alert]).values()):
         return event
     for opened in _openers(tx, event, tx.events.alerts([event.service]) if event.service else ()):
         if opened.labels.get("monitor_id") == monitor:

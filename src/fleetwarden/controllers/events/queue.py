@@ -26,14 +26,14 @@ SHARE: Final = 2  # one source may hold half of the queue
 
 
 class Ticket:
-    """A queued body. `done` resolves to its receipts or error, after which `told` is called."""
+    """A queued body. `done` resolves to its receipts or error, after which `on_stored` is called."""
 
-    __slots__ = ("done", "events", "source", "told")
+    __slots__ = ("done", "events", "on_stored", "source")
 
-    def __init__(self, source: str, events: Sequence[FleetEvent], told: Callable[[], None] | None) -> None:
+    def __init__(self, source: str, events: Sequence[FleetEvent], on_stored: Callable[[], None] | None) -> None:
         self.source = source
         self.events = events
-        self.told = told
+        self.on_stored = on_stored
         self.done: Future[Sequence[Receipt]] = Future()
         self.done.set_running_or_notify_cancel()  # prevents cancellation if the sender disconnects
 
@@ -79,14 +79,14 @@ class IngestQueue:
         return ticket.done.result()
 
     def submit(
-        self, source: str, events: Sequence[FleetEvent], told: Callable[[], None] | None = None
+        self, source: str, events: Sequence[FleetEvent], on_stored: Callable[[], None] | None = None
     ) -> tuple[Ticket, bool]:
         """Queue a body. If the returned flag is true, the caller must arrange for `lead` to run.
 
-        `told` is called on completion, once per commit for bodies that share it, and should not raise. An empty queue
-        accepts a body of any size. Raises Retryable (`busy`).
+        `on_stored` is called on completion, once per commit for bodies that share it, and should not raise.
+        An empty queue accepts a body of any size. Raises Retryable (`busy`).
         """
-        ticket = Ticket(source, events, told)
+        ticket = Ticket(source, events, on_stored)
         with self._lock:
             queued, source_max = self._held[source], self._waiting_max // SHARE
             full = self._waiting and self._waiting + len(events) > self._waiting_max
@@ -124,7 +124,7 @@ class IngestQueue:
                         self._held[ticket.source] -= len(ticket.events)
                         if not self._held[ticket.source]:
                             del self._held[ticket.source]
-                for callback in {ticket.told for ticket in batch if ticket.told is not None}:
+                for callback in {ticket.on_stored for ticket in batch if ticket.on_stored is not None}:
                     callback()
 
     def _next(self) -> list[Ticket]:

@@ -17,7 +17,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.events.model import AlertState, FleetEvent, Phase
 from fleetwarden.domain.events.parser import EventSource
-from fleetwarden.ports.alert_sources import AlertSources, Standing
+from fleetwarden.ports.alert_sources import AlertSources, CurrentAlerts
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.ports.system import Clock
 
@@ -37,7 +37,7 @@ class EventResync:
         self._lock = Lock()
         self._due: dict[str, float] = {}
         self._absent: dict[str, dict[str, float]] = {}  # by source: when each missing alert was first absent
-        self._last: dict[str, Standing] = {}  # by source
+        self._last: dict[str, CurrentAlerts] = {}  # by source
         self.failures: dict[str, str] = {}  # last poll error by source
 
     def hurry(self, name: str) -> None:
@@ -77,7 +77,7 @@ class EventResync:
         same = last is not None and current.instance and current.instance == last.instance
         dropped = last.present - current.present if last is not None and same else frozenset()
         wanted = [*(event.alert for event in current.events), *dropped]
-        known, firing = self._store.read(lambda tx: (tx.events.standing(wanted), tx.events.firing(source.name)))
+        known, firing = self._store.read(lambda tx: (tx.events.states_of(wanted), tx.events.firing(source.name)))
         events = [new for event in current.events if (new := _difference(event, known.get(event.alert))) is not None]
         accounted = current.present | dropped | {event.alert for event in events}
         now, before = self._clock.monotonic(), self._absent.get(source.name, {})

@@ -286,7 +286,7 @@ class Executor:
         actuator = self._actuator(record, service)
         plan = self._plan(record, service, actuator)
         dependencies = {} if service is None else self._observe_dependencies(service, fleet.services)
-        observed = None if service is None else self._observations.look_at(service)
+        observed = None if service is None else self._observations.observe_one(service)
         captured = self._capturing.before(record, service)
         if service is not None and observed is not None:  # last, since work may begin at any moment
             observed = self._observations.busy.before_action(record.request, service, observed)
@@ -339,7 +339,7 @@ class Executor:
     def _observe_dependencies(self, service: Service, fleet: Mapping[str, Service]) -> Mapping[str, ObservedService]:
         """Observe the service's dependencies. This runs first so that the target's observation is fresher."""
         needed = dependencies_of(service, fleet)
-        return self._observations.look(needed).seen if needed else {}
+        return self._observations.observe(needed).seen if needed else {}
 
     def _actuator(self, record: OutboxRecord, service: Service | None) -> FleetActuator:
         if record.request.dry_run or service is None:

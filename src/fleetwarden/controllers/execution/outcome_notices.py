@@ -7,7 +7,7 @@ from fleetwarden.domain.actions import OutboxRecord, Outcome
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.next_steps import Verb
-from fleetwarden.domain.notices import Notice, Told, act_of
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.versions import BACKUP_LATER, SIDE_EFFECT, SUPERSEDED, UNRESTORED, UNSAVED, failed_by
@@ -40,7 +40,7 @@ def notify_of_outcome(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Ou
     else:
         tx.journal.notify(notice)
     if harm := outcome.evidence.get(SIDE_EFFECT):
-        side_effect = Told.ACTION_SIDE_EFFECT.of(action=action, harm=harm)
+        side_effect = NoticeCode.ACTION_SIDE_EFFECT.of(action=action, harm=harm)
         tx.journal.notify(replace(notice, severity="error", reason=side_effect))
     if record.state is OutboxState.RECOVERY_PENDING and to is not OutboxState.RECOVERY_PENDING:
         settled = Found.OUTCOME_SETTLED.of(action=action, outcome=to.value)
@@ -69,19 +69,19 @@ def _result(record: OutboxRecord, to: OutboxState, outcome: Outcome) -> tuple[st
     report = None if is_plain_restart else failure_report(rollout, outcome)
     if to is OutboxState.SUCCEEDED:
         in_part = UNRESTORED in outcome.evidence
-        code = Told.ACTION_DONE_IN_PART if in_part else Told.ACTION_DONE
+        code = NoticeCode.ACTION_DONE_IN_PART if in_part else NoticeCode.ACTION_DONE
         severity = "error" if in_part else "warning" if UNSAVED in outcome.evidence else "info"
         precautions, notes = ((), ()) if rollout is None else success_report(rollout)
         return severity, code.of(action=action, detail="" if rollout else report, precautions=precautions, notes=notes)
     if to is OutboxState.RECOVERY_PENDING:
         return "critical", Found.OUTCOME_UNKNOWN.of(action=action, report=report)
     if to is OutboxState.SIMULATED:
-        return "info", Told.ACTION_SIMULATED.of(action=action, report=report)
+        return "info", NoticeCode.ACTION_SIMULATED.of(action=action, report=report)
     if rollout is not None and (state := left_removed(rollout)):
         cause = failure_cause(rollout, outcome)
-        return "critical", Told.ACTION_LEFT_REMOVED.of(service=request.target, state=state, cause=cause)
+        return "critical", NoticeCode.ACTION_LEFT_REMOVED.of(service=request.target, state=state, cause=cause)
     if failed_by(outcome, SUPERSEDED):
-        return "info", Told.ACTION_CANCELLED.of(action=action, report=report)
+        return "info", NoticeCode.ACTION_CANCELLED.of(action=action, report=report)
     if outcome.code == BACKUP_LATER:
-        return "info", Told.ACTION_POSTPONED.of(action=action, report=report)
-    return "error", Told.ACTION_FAILED.of(action=action, report=report)
+        return "info", NoticeCode.ACTION_POSTPONED.of(action=action, report=report)
+    return "error", NoticeCode.ACTION_FAILED.of(action=action, report=report)

@@ -49,7 +49,7 @@ from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, Told, act_of, approval_ended_notice
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of, approval_ended_notice
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
@@ -245,7 +245,7 @@ def outlives_the_calls(tx: Tx, fence: LeaseFence, plans: Sequence[CallPlan]) -> 
 def _notify(tx: Tx, record: OutboxRecord) -> None:
     """Write the `auto_notify` notice with the fence, so that only started actions are announced."""
     request = record.request
-    code = Told.ACTION_WOULD_BEGIN if request.dry_run else Told.ACTION_BEGUN
+    code = NoticeCode.ACTION_WOULD_BEGIN if request.dry_run else NoticeCode.ACTION_BEGUN
     notice = Notice(
         kind=NoticeKind.ACTION,
         reason=code.of(action=act_of(request), purpose=request.reason),
@@ -284,4 +284,4 @@ def end_approval(tx: Tx, approval: ActionApproval, to: ApprovalState, note: str)
 def void_approval(tx: Tx, approval: ActionApproval, why: str) -> None:
     """End a granted approval whose action will not run, and notify of that."""
     end_approval(tx, approval, ApprovalState.VOIDED, f"not executed: {why}")
-    tx.journal.notify(approval_ended_notice(approval, Told.APPROVAL_VOIDED, why))
+    tx.journal.notify(approval_ended_notice(approval, NoticeCode.APPROVAL_VOIDED, why))

@@ -180,7 +180,7 @@ class RolloutEvidence:
         that has restarted since the previous read at `read_at` counts too: no plane may have run to see it down.
         """
         needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
-        seen = self._observations.look(needed).seen
+        seen = self._observations.observe(needed).seen
         if outage := outage_among(service, seen, released_at=released_at):
             return outage
         restarted = released_at is not None and restarted_at(service, seen) > max(released_at, read_at)
@@ -203,7 +203,7 @@ class RolloutEvidence:
         dependencies = all_dependencies(service, self._configuration.current().last_good_fleet.services)
         if not dependencies:  # the database is not declared, so nothing shows its health
             return True
-        return not database_is_healthy(dependencies, self._observations.look(dependencies).seen)
+        return not database_is_healthy(dependencies, self._observations.observe(dependencies).seen)
 
 
 def _without_own_stops(service: Service, record: OutboxRecord) -> Service:

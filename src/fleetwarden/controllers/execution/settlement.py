@@ -24,7 +24,7 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, Told, act_of
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.domain.releases.versions import (
@@ -166,7 +166,7 @@ def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:
         request = record.request
         notice = Notice(
             kind=NoticeKind.ACTION,
-            reason=Told.ACTION_NOT_BEGUN.of(action=act_of(request), why=reason),
+            reason=NoticeCode.ACTION_NOT_BEGUN.of(action=act_of(request), why=reason),
             actor=request.asked_by,
             subject=request.target,
             severity="warning",

@@ -26,7 +26,7 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, Told, act_of
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import (
@@ -293,7 +293,7 @@ def _notify(tx: Tx, record: OutboxRecord, by: str) -> None:
     request = record.request
     notice = Notice(
         kind=NoticeKind.ACTION,
-        reason=Told.ACTION_BEGUN.of(action=act_of(request), executor=by, purpose=request.reason),
+        reason=NoticeCode.ACTION_BEGUN.of(action=act_of(request), executor=by, purpose=request.reason),
         actor=by,
         subject=request.target,
         facts={"decision": show_id("D", record.decision_seq), "action": record.id},

@@ -19,7 +19,7 @@ from fleetwarden.domain.incidents.evidence import cause_and_output
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.next_steps import APPROVALS
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.names import named
@@ -95,7 +95,10 @@ def _update(tx: Tx, group: Group, assigned: Mapping[str, int], now: Micros) -> N
         text = summary.notification_text(incident, group)
         incident = lifecycle.notified(incident, group, severity, now)
         _notify(
-            tx, incident, severity, Told.INCIDENT_GOES_ON.of(service=incident.subject, state=text.removesuffix("."))
+            tx,
+            incident,
+            severity,
+            NoticeCode.INCIDENT_GOES_ON.of(service=incident.subject, state=text.removesuffix(".")),
         )
     tx.incidents.put(incident)
     joined = [fault.service for fault in group.faults if assigned.get(fault.service) != incident.seq]
@@ -103,7 +106,7 @@ def _update(tx: Tx, group: Group, assigned: Mapping[str, int], now: Micros) -> N
     for other in group.incidents[1:]:
         after = tx.incidents.put(lifecycle.merged(other, incident, now))
         title = named(incident.title, incident_names(tx, [incident])[incident.seq])
-        _notify(tx, after, "info", Told.INCIDENT_MERGED.of(service=other.subject or other.id, title=title))
+        _notify(tx, after, "info", NoticeCode.INCIDENT_MERGED.of(service=other.subject or other.id, title=title))
 
 
 def _resolve(tx: Tx, group: Group, now: Micros) -> None:
@@ -111,7 +114,10 @@ def _resolve(tx: Tx, group: Group, now: Micros) -> None:
     for incident in group.incidents:
         after = tx.incidents.put(with_ledger(tx, lifecycle.resolved(incident, now)))
         _notify(
-            tx, after, "info", Told.INCIDENT_RESOLVED.of(service=after.subject, title=after.title.removesuffix("."))
+            tx,
+            after,
+            "info",
+            NoticeCode.INCIDENT_RESOLVED.of(service=after.subject, title=after.title.removesuffix(".")),
         )
 
 

@@ -12,7 +12,7 @@ from fleetwarden.domain.actions import ActionApproval, LeaseFence
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notices import Notice, Told, act_of, approval_notice
+from fleetwarden.domain.notices import Notice, NoticeCode, act_of, approval_notice
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import progress_of
@@ -68,7 +68,7 @@ class Expiry:
             ):
                 return 0
             tx.approvals.warned(seq)
-            reason = Told.APPROVAL_EXPIRES.of(
+            reason = NoticeCode.APPROVAL_EXPIRES.of(
                 action=act_of(approval.request), expires_at=approval.expires_at, granted=str(progress_of(approval))
             )
             tx.journal.notify(approval_notice(approval.id, reason, "gate", approval.request.target))
@@ -84,11 +84,11 @@ class Expiry:
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)
-            freeze = tx.freezes.told(seq)
+            freeze = tx.freezes.record_expiry(seq)
             scope = freezes.describe_freeze(freeze.scope, freeze.value)
             notice = Notice(
                 kind=NoticeKind.FREEZE,
-                reason=Told.FREEZE_EXPIRED.of(scope=scope, by=freeze.owner, at=freeze.until),
+                reason=NoticeCode.FREEZE_EXPIRED.of(scope=scope, by=freeze.owner, at=freeze.until),
                 actor="gate",
                 subject=freeze.value,
                 severity="warning",

@@ -25,7 +25,7 @@ def still_true(tx: Tx, delivery: Delivery) -> tuple[Delivery, str]:
 def _has_ended(tx: Tx, delivery: Delivery, awaited: str) -> bool:
     """Whether the approval is answered, or the drift is over."""
     if delivery.fields.kind == NoticeKind.DRIFT:
-        return all(each.id != awaited for each in tx.foreign.standing())
+        return all(each.id != awaited for each in tx.foreign.active())
     try:
         return tx.approvals.get(parse_id("A", awaited)).status is not ApprovalState.PENDING
     except NotFound:

@@ -95,7 +95,7 @@ class StoredRecords:
         return self._tx.watches.get(seq)
 
     def held_drift(self) -> Collection[int]:
-        return {each.seq for each in self._tx.foreign.standing() if each.status is ForeignState.HELD}
+        return {each.seq for each in self._tx.foreign.active() if each.status is ForeignState.HELD}
 
     def names(self, service: str) -> Names:
         """Return the short names of a service's versions."""

@@ -24,7 +24,7 @@ LINES_MAX = 100  # of one replica
 BYTES_MAX = 16 * 1024  # of one replica
 TOTAL_BYTES_MAX = 96 * 1024  # for all replicas; at most twice this as JSON
 INSTANCES_MAX = 32
-PATIENCE_S = 10.0  # for a read that a decision depends on
+DECISION_TIMEOUT_S = 10.0  # for a read that a decision depends on
 KEPT_FOR: Micros = 30 * 86_400 * SECOND
 _NEVER_KEPT = ("partly_masked", "unmasked", "crash_lines")
 

@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, FleetIndex, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.policy.circuit_breaker import (
     FLEET,
@@ -34,7 +34,7 @@ from fleetwarden.ports.stores import Store, Tx
 
 FACT = "storms"
 INCIDENT = "storm"  # folds the notices of a storm into one message
-NAMES_TOLD = 5
+NAMES_LISTED = 5
 _CALM = Storms()
 
 
@@ -53,15 +53,17 @@ class CircuitBreaker:
         self._registry: FleetIndex | None = None  # the one that the history was last pruned for
         self._lock = Lock()
 
-    def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> Storms:
+    def run(self, fleet: Fleet, observation: Observation, fence: LeaseFence) -> Storms:
         """Apply a full or partial observation. Raises Fenced or StoreUnavailable."""
         services = fleet.services
         with self._lock:
-            down = self._memory.newly_down(look.seen)
-        changing = self._store.read(lambda tx: {name for name in down if _changing(tx, name, look.at)}) if down else ()
+            down = self._memory.newly_down(observation.seen)
+        changing = (
+            self._store.read(lambda tx: {name for name in down if _changing(tx, name, observation.at)}) if down else ()
+        )
         with self._lock:
-            observed = [services[name] for name in look.seen if name in services and name not in changing]
-            healthy = self._memory.look(observed, look.seen, look.at, may_be_collateral)
+            observed = [services[name] for name in observation.seen if name in services and name not in changing]
+            healthy = self._memory.record(observed, observation.seen, observation.at, may_be_collateral)
             if self._registry is not fleet.index:
                 self._registry = fleet.index
                 self._memory.keep(services.keys())
@@ -133,7 +135,7 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
     open_now = ", ".join(describe_scope(scope) for scope in storms.open) or "none was open"
     notice = Notice(
         kind=NoticeKind.STORM,
-        reason=Told.STORM_CLEARED.of(by=by, scopes=open_now, why=reason),
+        reason=NoticeCode.STORM_CLEARED.of(by=by, scopes=open_now, why=reason),
         actor=by,
         severity="warning",
         facts={"storm": sorted(storms.open)},
@@ -159,7 +161,7 @@ def _notify(tx: Tx, before: Storms, after: Storms) -> None:
         summary = "; ".join(_describe(scope, breaker) for scope, breaker in opened.items())
         notice = Notice(
             kind=NoticeKind.STORM,
-            reason=Told.STORM_BEGUN.of(breakers=summary),
+            reason=NoticeCode.STORM_BEGUN.of(breakers=summary),
             actor="storm breaker",
             severity="warning",
             facts={"incident": INCIDENT, "storm": sorted(opened), **_group(opened)},
@@ -168,7 +170,7 @@ def _notify(tx: Tx, before: Storms, after: Storms) -> None:
     if closed := [scope for scope in before.open if scope not in after.open]:
         notice = Notice(
             kind=NoticeKind.STORM,
-            reason=Told.STORM_ENDED.of(scopes=", ".join(map(describe_scope, closed))),
+            reason=NoticeCode.STORM_ENDED.of(scopes=", ".join(map(describe_scope, closed))),
             actor="storm breaker",
             facts={"incident": INCIDENT, "storm": closed, **_group(closed)},
         )
@@ -182,8 +184,8 @@ def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
 
 
 def _describe(scope: str, breaker: Breaker) -> str:
-    names = ", ".join(breaker.names[:NAMES_TOLD]) + (
-        f" and {breaker.unhealthy - NAMES_TOLD} more" if breaker.unhealthy > NAMES_TOLD else ""
+    names = ", ".join(breaker.names[:NAMES_LISTED]) + (
+        f" and {breaker.unhealthy - NAMES_LISTED} more" if breaker.unhealthy > NAMES_LISTED else ""
     )
     return (
         f"the circuit breaker opened when {breaker.unhealthy} of {breaker.total} services of {describe_scope(scope)} "

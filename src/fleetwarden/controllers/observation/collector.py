@@ -100,7 +100,7 @@ class ObservationCollector:
         self._last: dict[str, ObservedService] = {}
         self._updated: set[str] = set()
 
-    def look(self, services: Sequence[Service]) -> Observation:
+    def observe(self, services: Sequence[Service]) -> Observation:
         """Observe these services. If several observers report one, the freshest result wins.
 
         Raises StoreUnavailable if the store's time cannot be read.
@@ -201,13 +201,13 @@ class ObservationCollector:
         used = {service.substrate for service in services}
         return {observer.name: observer.substrates for observer in self.observers if observer.substrates & used}
 
-    def look_at(self, service: Service) -> ObservedService | None:
+    def observe_one(self, service: Service) -> ObservedService | None:
         """Observe one service, using alerts if it has no observer."""
-        return self.look([service]).of(service.name)
+        return self.observe([service]).of(service.name)
 
     def seen(self, service: Service) -> ObservedService | None:
         """Observe one service without using alerts, as required for settling outcomes."""
-        return self.look([service]).seen.get(service.name)
+        return self.observe([service]).seen.get(service.name)
 
     def last(self) -> Mapping[str, ObservedService]:
         """Return each service's cached observation, for display. It may be stale."""

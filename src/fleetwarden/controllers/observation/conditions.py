@@ -19,9 +19,9 @@ class Condition:
         self._storms = CircuitBreaker(store, limits=limits or StormLimits())
         self._groups = GroupHealth(store, max_age_s=max_age_s)
 
-    def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
+    def run(self, fleet: Fleet, observation: Observation, fence: LeaseFence) -> None:
         """Apply a full or partial observation. Raises Fenced or StoreUnavailable."""
         if fleet.error:
             return
-        self._storms.run(fleet, look, fence)
-        self._groups.run(fleet, look, fence)
+        self._storms.run(fleet, observation, fence)
+        self._groups.run(fleet, observation, fence)

@@ -36,7 +36,7 @@ class GroupHealth:
         self._store = store
         self._good_for = int(max_age_s * SECOND)
 
-    def run(self, fleet: Fleet, look: Observation, fence: LeaseFence) -> None:
+    def run(self, fleet: Fleet, observation: Observation, fence: LeaseFence) -> None:
         """Record a full or partial observation. Raises Fenced or StoreUnavailable.
 
         Does nothing unless it includes a member of a group that sets `min_healthy`.
@@ -45,7 +45,7 @@ class GroupHealth:
         def guarded(name: str) -> bool:
             return name in fleet.services and fleet.services[name].group in fleet.min_healthy
 
-        members = list(filter(guarded, look.seen)) if fleet.min_healthy else []
+        members = list(filter(guarded, observation.seen)) if fleet.min_healthy else []
         if not members:
             return
 
@@ -56,8 +56,8 @@ class GroupHealth:
             up = {name: at for name, at in known.up.items() if guarded(name)}
             not_up = {name: at for name, at in known.not_up.items() if guarded(name)}
             for name in members:
-                observed = look.seen[name]
-                if look.at < max(up.get(name, 0), not_up.get(name, 0)) <= tx.now():
+                observed = observation.seen[name]
+                if observation.at < max(up.get(name, 0), not_up.get(name, 0)) <= tx.now():
                     continue  # a later observation is already recorded
                 up.pop(name, None)
                 not_up.pop(name, None)

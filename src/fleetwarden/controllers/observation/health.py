@@ -74,9 +74,11 @@ class DependencyHealthMonitor:
         self._signals: DependencyHealth | None = None
         self._overdue: dict[str, str] = {}
 
-    def looked(self, look: Observation, served: Mapping[str, frozenset[str]], *, whole: bool = True) -> None:
+    def record(self, observation: Observation, served: Mapping[str, frozenset[str]], *, whole: bool = True) -> None:
         """Record an observation; see `observed`."""
-        self.observed(look.at, served, look.failed, errors=look.errors, slow=look.slow, whole=whole)
+        self.observed(
+            observation.at, served, observation.failed, errors=observation.errors, slow=observation.slow, whole=whole
+        )
 
     def observed(
         self,

@@ -165,7 +165,7 @@ class PlaybookRunner:
             return RESOLVED_FIRST
         now, options = self._store.read(lambda tx: tx.now()), self._configuration.current().policy.options
         if not proposed and event.event.class_ is EventClass.DOWN and now - event.at > options.event_max_age_s * SECOND:
-            if (recovered := self._steps.well(event.event.service or "")) is not None:
+            if (recovered := self._steps.why_not_needed(event.event.service or "")) is not None:
                 return End(status="recovered", reason=f"too old to act on, and now healthy: {recovered}")
             return End(status="too_old", reason="too old to act on: a notification is logged")
         if now - event.at > RUN_MAX:

@@ -118,7 +118,7 @@ class PlaybookSteps:
             case StepKind.WAIT:
                 return StepOutcome(word="waited", detail={"wait_s": step.wait_s}, wait_s=step.wait_s)
 
-    def well(self, name: str) -> str | None:
+    def why_not_needed(self, name: str) -> str | None:
         """Observe the service and return why it needs no action, or None."""
         _, service, seen = self._now(name)
         need = None if service is None else converge(service, seen)
@@ -128,7 +128,7 @@ class PlaybookSteps:
         files = self._configuration.current()
         configuration = self._store.read(lambda tx: effective_configuration(tx, files, [name]))
         service = configuration.fleet.services.get(name)
-        return configuration, service, None if service is None else self._observations.look_at(service)
+        return configuration, service, None if service is None else self._observations.observe_one(service)
 
     def _needs(
         self, doing: PlaybookRun, *, expects_outage: bool
@@ -258,7 +258,7 @@ class PlaybookSteps:
     def _deferral(self, request: ActionRequest, service: Service, seen: ObservedService) -> Wait | End | None:
         """Apply the reconciler's deferrals: dependencies, backoff, recent rejections and freezes."""
         needed = dependencies_of(service, self._configuration.current().last_good_fleet.services)
-        around = self._observations.look(needed).seen if needed else {}
+        around = self._observations.observe(needed).seen if needed else {}
         inputs = PolicyInputs(self._configuration)
 
         def read(tx: Tx) -> Block | None:

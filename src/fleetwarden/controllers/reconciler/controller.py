@@ -141,7 +141,7 @@ class Plan(Record):
     at: Micros
     paused: bool
     error: str  # why the registry cannot be read, or ""
-    standings: Mapping[str, ReconcileStatus]
+    statuses: Mapping[str, ReconcileStatus]
     answers: tuple[Admission, ...]
     granted: tuple[ActionApproval, ...]  # approved and not yet executed
     pending: tuple[ActionApproval, ...] = ()
@@ -159,10 +159,10 @@ class Reconciler:
         ids: IdSource,
         store: Store,
         configuration: ConfigurationSource,
-        sightings: ObservationCollector,
+        observations: ObservationCollector,
         supervision: DependencyHealthMonitor,
         gate: Gate,
-        desk: ApprovalService,
+        approval_service: ApprovalService,
         deferrals: ProposalFilter,
         refusal: Callable[[ActionRequest, Service], str | None],
         *,
@@ -177,10 +177,10 @@ class Reconciler:
         self._ids = ids
         self._store = store
         self._configuration = configuration
-        self._observations = sightings
+        self._observations = observations
         self._health = supervision
         self._gate = gate
-        self._approvals = desk
+        self._approvals = approval_service
         self._deferrals = deferrals
         self._refusal = refusal
         self._acting = acting
@@ -204,13 +204,13 @@ class Reconciler:
         self.paused = False
         self.last: ReconcileReport | None = None
 
-    def standings(self) -> Mapping[str, ReconcileStatus]:
+    def statuses(self) -> Mapping[str, ReconcileStatus]:
         """Return each service's status after the last pass."""
         with self._lock:
             return dict(self._statuses)
 
-    def standing(self, name: str) -> ReconcileStatus | None:
-        """One entry of `standings`, without copying the rest."""
+    def status_of(self, name: str) -> ReconcileStatus | None:
+        """One entry of `statuses`, without copying the rest."""
         return self._statuses.get(name)
 
     def covers(self, name: str) -> bool:
@@ -281,7 +281,7 @@ class Reconciler:
         """
         files = self._configuration.current()
         services = [] if files.fleet.error else list(files.fleet.services.values())
-        observation = self._observations.look(services)
+        observation = self._observations.observe(services)
         configuration = preview_transaction(self._store, lambda tx: self._drift.foreseen(tx, files, observation.seen))
         services = [] if files.fleet.error else list(configuration.fleet.services.values())
         approvals = self._store.read(lambda tx: tx.approvals.in_state(ApprovalState.GRANTED, ApprovalState.PENDING))
@@ -293,7 +293,7 @@ class Reconciler:
             at=observation.at,
             paused=self.paused,
             error=files.fleet.error,
-            standings=done.statuses,
+            statuses=done.statuses,
             answers=tuple(done.answers),
             granted=tuple(granted[: self._actions_max]),
             pending=tuple(approval for approval in approvals if approval.status is ApprovalState.PENDING),
@@ -304,10 +304,10 @@ class Reconciler:
         whole, writes = targets is None, self._drift.writes_ended
         configuration, scope = self._store.read(lambda tx: _desired_state(tx, files, targets))
         services = list(scope.values())
-        observation = self._observations.look(services)
+        observation = self._observations.observe(services)
         self._condition.run(configuration.fleet, observation, fence)
         self._health.configured(observation.at, configuration)
-        self._health.looked(observation, self._observations.asked(services), whole=whole)
+        self._health.record(observation, self._observations.asked(services), whole=whole)
         envelopes = self._health.envelopes()
         unready = _unready(services, envelopes)
         if whole and (self.paused or _none_ready(services, unready, envelopes)):

@@ -14,7 +14,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import Convergence, IntentRow
@@ -107,7 +107,7 @@ class IntentVerifier:
         tx.intents.move(row, IntentState.FAILED, note=reason, convergence=convergence)
         notice = Notice(
             kind=NoticeKind.NOT_CONVERGED,
-            reason=Told.SCALING_NOT_CONVERGED.of(service=name, wanted=wanted, deadline=convergence.deadline),
+            reason=NoticeCode.SCALING_NOT_CONVERGED.of(service=name, wanted=wanted, deadline=convergence.deadline),
             actor="autoscaler",
             subject=name,
             severity="error",

@@ -40,7 +40,7 @@ class ReconcileTrigger:
         """Queue a pass for the service.  Safe to call from any thread."""
         self._wakes.enqueue([service])
 
-    def told(self, service: str) -> None:
+    def alerted(self, service: str) -> None:
         """Queue a pass for an alert. Unlike an exit, the plane that decides on the service does not see it itself."""
         self._wakes.reconcile(service)
 

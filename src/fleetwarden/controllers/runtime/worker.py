@@ -12,7 +12,7 @@ import structlog
 from fleetwarden.domain.errors import Conflict, Fenced, FleetError, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 
@@ -114,7 +114,7 @@ def retry_later(tx: Tx, item: WorkItem, error: str) -> bool:
         tx.work.bury(item.seq, item.token, error)
         notice = Notice(
             kind=NoticeKind.WORK,
-            reason=Told.WORK_ABANDONED.of(job=item.kind, attempts=item.attempts, error=error),
+            reason=NoticeCode.WORK_ABANDONED.of(job=item.kind, attempts=item.attempts, error=error),
             actor="worker",
             subject=item.target,
             severity="error",

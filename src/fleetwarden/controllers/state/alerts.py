@@ -2,7 +2,7 @@
 
 from fleetwarden.domain.events.model import DISMISSED, Phase, StoredEvent
 from fleetwarden.domain.identifiers import rfc3339
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.ports.stores import Page, Tx
 
@@ -13,7 +13,7 @@ def still_fires(tx: Tx, event: StoredEvent) -> bool:
     """Whether the event's alert has not resolved, begun anew, or gone too long without a delivery."""
     if not event.open:
         return False
-    state = tx.events.standing([event.event.alert]).get(event.event.alert)
+    state = tx.events.states_of([event.event.alert]).get(event.event.alert)
     return state is not None and state.event_seq == event.seq and state.fires_at(tx.now())
 
 
@@ -38,7 +38,7 @@ def firing_before(tx: Tx, event: StoredEvent) -> list[StoredEvent]:
 
 def why_not_resolved(tx: Tx, event: StoredEvent) -> str:
     """Return why an alert that no longer fires shows no recovery, or "" if its sender has resolved it."""
-    state = tx.events.standing([event.event.alert]).get(event.event.alert)
+    state = tx.events.states_of([event.event.alert]).get(event.event.alert)
     if state is None or state.firing:
         heard_at = max(event.seen_at, 0 if state is None else state.seen_at)
         return f"the alert has not been heard of since {rfc3339(heard_at)}, and may only have expired"
@@ -49,7 +49,7 @@ def why_not_resolved(tx: Tx, event: StoredEvent) -> str:
 def alert_notice(event: StoredEvent, note: str, *, actor: str, severity: str, looks_healthy: bool) -> Notice:
     """Return a notice about an event, with the alert's summary, this note, and the link to the alert's runbook."""
     alert = event.event
-    reason = (Told.ALERT_ON_HEALTHY_SERVICE if looks_healthy else Told.ALERT_ON_FAILING_SERVICE).of(
+    reason = (NoticeCode.ALERT_ON_HEALTHY_SERVICE if looks_healthy else NoticeCode.ALERT_ON_FAILING_SERVICE).of(
         other="" if alert.service else alert.subject,
         alert=alert.summary or alert.status,
         note=note,

@@ -10,7 +10,7 @@ from fleetwarden.controllers.state.rollback_queue import queue_next_attempt, que
 from fleetwarden.controllers.state.watch_finish import end_watch, notify_failure
 from fleetwarden.domain.actions import ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.lifecycles import Course, Phase
-from fleetwarden.domain.notices import Told
+from fleetwarden.domain.notices import NoticeCode
 from fleetwarden.domain.releases.application_release import ApplicationRelease, Reported, key_of
 from fleetwarden.domain.releases.applications import Application, Member, application_of
 from fleetwarden.domain.releases.history import AHEAD
@@ -81,4 +81,6 @@ def _call_back(tx: Tx, name: str, turn: GoBack) -> None:
     releases.called_back(tx, name, turn.part.number, turn.reason)
     queue_rollback(tx, name, turn.part)
     if not turn.is_requested:
-        notify_failure(tx, name, "critical", Told.CALLED_BACK.of(service=name, version=turn.part.name, why=turn.reason))
+        notify_failure(
+            tx, name, "critical", NoticeCode.CALLED_BACK.of(service=name, version=turn.part.name, why=turn.reason)
+        )

@@ -131,7 +131,7 @@ def _from_0_4_0(tx: Tx, service: str, stored: dict[str, object]) -> list[Authors
     author = msgspec.convert({key: stored[key] for key in Author.__struct_fields__}, Author)
     return [
         Authorship(goal=goal, author=author, at=override.at)
-        for override in tx.service_overrides.standing([service])
+        for override in tx.service_overrides.active([service])
         if override.id == stored["override"]
         for goal in override_goals(override.replicas, override.state)
     ]

@@ -58,7 +58,7 @@ def unit_refusal(
     starts = request.kind == Kind.START
     if starts:
         service = fleet.services.get(request.target)
-        if service is None or (service.count_wish is None and desired <= service.replicas):
+        if service is None or (service.count_origin is None and desired <= service.replicas):
             return None  # reuses its reserved capacity
         current = tx.allocations.all([request.target]).get(request.target, 0)
     change = CountChange(

@@ -30,9 +30,9 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
     """
     only = None if about is None else _bearing_on(about, configuration.last_good_fleet)
     configuration = with_handovers(tx, configuration, only)
-    overrides = {override.service: override for override in tx.service_overrides.standing(only)}
+    overrides = {override.service: override for override in tx.service_overrides.active(only)}
     changes: dict[str, list[ForeignChange]] = defaultdict(list)
-    for change in _with_overruled(tx, tx.foreign.standing(only)):
+    for change in _with_overruled(tx, tx.foreign.active(only)):
         changes[change.service].append(change)
     undone = rolled_back(tx, only)
     histories = tx.releases.these(list(undone)) if undone else {}
@@ -142,7 +142,7 @@ def resolve_drift(tx: Tx, override: Override) -> list[str]:
     fields = {ForeignField.REPLICAS} if override.replicas is not None else set[ForeignField]()
     fields |= {ForeignField.STATE} if override.state is not None else set()
     ended = []
-    for change in tx.foreign.standing():
+    for change in tx.foreign.active():
         if change.service == override.service and change.field in fields:
             end_drift(tx, change, ForeignState.REPLACED, by=override.by, note=f"override {override.id}")
             ended.append(change.id)

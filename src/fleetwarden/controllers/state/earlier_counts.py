@@ -15,7 +15,7 @@ def earlier_count(tx: Tx, service: Service, observed: int | None) -> int | None:
     """Return the count to remember for a new timed override, if any. It inherits that of the override it replaces."""
     if not lacks_count(service):
         return None
-    remembered = [_count_before(tx, each) for each in tx.service_overrides.standing([service.name])]
+    remembered = [_count_before(tx, each) for each in tx.service_overrides.active([service.name])]
     baseline = tx.baselines.of(service.name)
     counts = (*remembered, baseline and baseline.replicas, observed)
     return next((count for count in counts if isinstance(count, int)), None)

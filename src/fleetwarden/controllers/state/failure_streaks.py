@@ -8,7 +8,7 @@ from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.situation import REPEATED_FAILURE
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, PAUSE_MAX_S, SPAN, streak_of
 from fleetwarden.domain.releases.versions import (
@@ -46,10 +46,10 @@ def escalate(tx: Tx, record: OutboxRecord, outcome: Outcome) -> bool:
         return False
     cause = failure_cause(record.rollout, outcome) if outcome.detail else outcome.code
     if request.source == Source.AUTOSCALER:
-        reason = Told.SCALING_KEEPS_FAILING.of(count=row.count, cause=cause)
+        reason = NoticeCode.SCALING_KEEPS_FAILING.of(count=row.count, cause=cause)
     else:
         kind, pause_min = row.kind.removesuffix("_service"), round(PAUSE_MAX_S / 60)
-        reason = Told.ACTION_KEEPS_FAILING.of(kind=kind, count=row.count, pause_min=pause_min, cause=cause)
+        reason = NoticeCode.ACTION_KEEPS_FAILING.of(kind=kind, count=row.count, pause_min=pause_min, cause=cause)
     notice = Notice(
         kind=NoticeKind.REPEATED_FAILURE,
         reason=reason,

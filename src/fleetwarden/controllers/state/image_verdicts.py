@@ -12,7 +12,7 @@ from fleetwarden.ports.stores import Tx
 
 def quarantined_digests(tx: Tx) -> dict[str, Quarantine]:
     """The oldest active quarantine of each digest."""
-    return {digest: row for row in reversed(tx.quarantines.standing()) if (digest := digest_in(row.version))}
+    return {digest: row for row in reversed(tx.quarantines.active()) if (digest := digest_in(row.version))}
 
 
 def shared_quarantine(tx: Tx, version: str) -> str:

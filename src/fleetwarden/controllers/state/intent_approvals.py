@@ -45,7 +45,7 @@ class PendingScaleApprovals:
         self._store = store
         self._validity = validity
 
-    def look(self, table: BlockTable, columns: Seen, verdicts: Verdicts, at: Micros, fence: LeaseFence) -> int:
+    def review(self, table: BlockTable, columns: Seen, verdicts: Verdicts, at: Micros, fence: LeaseFence) -> int:
         """Apply a tick's verdicts, before cooldowns, and return the number of requests withdrawn.
 
         An unchanged result writes nothing. Raises Fenced or StoreUnavailable.

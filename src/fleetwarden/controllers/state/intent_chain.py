@@ -24,7 +24,7 @@ from fleetwarden.domain.contract.lifecycle import (
 )
 from fleetwarden.domain.identifiers import plain, show_id
 from fleetwarden.domain.lifecycles import IntentState, OutboxState
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.intents import IntentRow
@@ -97,7 +97,7 @@ def report_inconsistency(tx: Tx, row: IntentRow, decision: ActionDecision | None
     reason = f"its lifecycle chain is inconsistent: {'; '.join(problems)}"
     notice = Notice(
         kind=NoticeKind.INCONSISTENT_CHAIN,
-        reason=Told.SCALING_INCONSISTENT.of(wanted=row.intent.desired_replicas, why=reason),
+        reason=NoticeCode.SCALING_INCONSISTENT.of(wanted=row.intent.desired_replicas, why=reason),
         actor="gate",
         subject=row.intent.service,
         severity="error",

@@ -12,7 +12,7 @@ from fleetwarden.domain.actions import ActionApproval, Kind, OutboxRecord, stand
 from fleetwarden.domain.blocks import Block, Cause, Disposition
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState
-from fleetwarden.domain.notices import Told, approval_ended_notice
+from fleetwarden.domain.notices import NoticeCode, approval_ended_notice
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
 
@@ -72,7 +72,7 @@ def reject(tx: Tx, row: IntentRow, why: str) -> IntentRow:
             tx.approvals.move(
                 approval.seq, came_from=ApprovalState.GRANTED, to=ApprovalState.VOIDED, note=f"not executed: {why}"
             )
-            tx.journal.notify(approval_ended_notice(approval, Told.APPROVAL_VOIDED, why, intent=row.id))
+            tx.journal.notify(approval_ended_notice(approval, NoticeCode.APPROVAL_VOIDED, why, intent=row.id))
         elif approval.status is ApprovalState.PENDING:
             tx.approvals.move(approval.seq, came_from=ApprovalState.PENDING, to=ApprovalState.SUPERSEDED, note=why)
     return tx.intents.move(row, IntentState.REJECTED, note=why)

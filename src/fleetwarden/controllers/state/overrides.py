@@ -78,12 +78,12 @@ def _pins(request: ActionRequest, service: Service) -> bool:
 
 def _ends_stop(request: ActionRequest, service: Service, pinned: DesiredState | None) -> bool:
     """Whether the request returns the service to its declared state, which an override or drift has replaced."""
-    return request.kind != Kind.SCALE and pinned is None and service.state_wish is not None
+    return request.kind != Kind.SCALE and pinned is None and service.state_origin is not None
 
 
 def replaced_by_pin(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
     """Return the active override that the start of this request would replace."""
-    return next(iter(tx.service_overrides.standing([request.target])), None) if _pins(request, service) else None
+    return next(iter(tx.service_overrides.active([request.target])), None) if _pins(request, service) else None
 
 
 def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override | None:
@@ -134,7 +134,7 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
 
 
 def _end_stop_by_others(tx: Tx, request: ActionRequest) -> None:
-    for change in tx.foreign.standing([request.target]):
+    for change in tx.foreign.active([request.target]):
         if change.field is ForeignField.STATE:
             end_drift(tx, change, ForeignState.REPLACED, by=request.requested_by, note=request.kind)
 

@@ -41,7 +41,7 @@ def quarantine_state(tx: Tx, services: Sequence[str] | None, undone: Sequence[st
 
     Raises StoreUnavailable.
     """
-    active = tx.quarantines.standing(services)
+    active = tx.quarantines.active(services)
     last = tx.quarantines.cleared_last(undone) if undone else ()
     cleared = {(row.service, row.version): row.cleared_at or 0 for row in last}
     return QuarantineState(active, cleared)

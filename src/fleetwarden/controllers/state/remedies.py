@@ -56,10 +56,10 @@ def count_obstacle(tx: Tx, service: Service, seen: ObservedService | None) -> st
     other_writer = not_ours(service, Kind.SCALE) or writer_conflict(service, None if seen is None else seen.scalers)
     if other_writer:
         return other_writer
-    override = next(iter(tx.service_overrides.standing([service.name])), None)
+    override = next(iter(tx.service_overrides.active([service.name])), None)
     if override is not None and not override.is_minimum:
         return f"override {override.id} of {override.by} is active, and a playbook never replaces that"
-    if service.count_wish is not None and service.count_wish.drift is not None:
+    if service.count_origin is not None and service.count_origin.drift is not None:
         return f"the count of {service.name} was changed outside fleetwarden, and that change is kept"
     if service.scaling_error is not None or (service.scaling is not None and service.scaling.paused):
         return f"the scaling of {service.name} is paused or invalid"
@@ -138,7 +138,7 @@ def _raise_minimum(tx: Tx, request: ActionRequest, remedy: Remedy, service: Serv
         by=f"{PLAYBOOK_AUTHOR}{remedy.playbook}",
         until=tx.now() + int(remedy.for_s * SECOND),
     )
-    standing = tx.service_overrides.standing([service.name])
+    standing = tx.service_overrides.active([service.name])
     if any((each.by, each.replicas, each.reason) == (draft.by, draft.replicas, draft.reason) for each in standing):
         return
     override = tx.service_overrides.put(draft)

@@ -17,7 +17,7 @@ from fleetwarden.domain.identifiers import JsonValue, show_id
 from fleetwarden.domain.incidents.situation import RELAPSE
 from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, Origin, Release, Rollback
@@ -27,7 +27,7 @@ from fleetwarden.domain.watches.watch import (
     WATCH,
     DeployWatch,
     OnFail,
-    Sight,
+    ProbeResult,
     WatchStatus,
     WatchVerdict,
     proves,
@@ -94,7 +94,7 @@ def end_watch(tx: Tx, watch: DeployWatch, verdict: WatchVerdict) -> DeployWatch:
     if failed:
         _report_failure(tx, ended, release)
     elif verdict.status is WatchStatus.UNOBSERVED and not (release and release.due and release.resumed):
-        code = Told.WATCH_NOT_VERIFIED if verdict.alert else Told.WATCH_NOT_JUDGED
+        code = NoticeCode.WATCH_NOT_VERIFIED if verdict.alert else NoticeCode.WATCH_NOT_JUDGED
         reason = code.of(service=ended.service, occasion=_occasion(ended), why=verdict.reason)
         notify_failure(tx, ended.service, "warning", reason, watch=ended)
     return ended
@@ -104,7 +104,7 @@ def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None
     """Quarantine the revision of a failed watch if its release calls for that, and write the notice."""
     quarantined = quarantine(tx, watch) if release is not None and release.quarantines else None
     is_rollback = release is not None and release.origin is Origin.ROLLBACK
-    reason = (Told.WATCH_OF_ROLLBACK_FAILED if is_rollback else Told.WATCH_FAILED).of(
+    reason = (NoticeCode.WATCH_OF_ROLLBACK_FAILED if is_rollback else NoticeCode.WATCH_FAILED).of(
         service=watch.service,
         failure=describe_failure(watch, release),
         quarantine="" if quarantined is None else quarantined.id,
@@ -114,7 +114,7 @@ def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None
         severity = "critical"
     elif watch.follow_up == PENDING:  # a scale-back follows
         severity = "error"
-    elif watch.last is Sight.DOWN:  # its repair goes on, so this alone wakes nobody
+    elif watch.last is ProbeResult.DOWN:  # its repair goes on, so this alone wakes nobody
         severity = "error"
         escalate_service(tx, watch.service, RELAPSE, watch.reason)
     else:
@@ -127,7 +127,7 @@ def _report_failure(tx: Tx, watch: DeployWatch, release: Release | None) -> None
 def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
     """Clear the quarantine of a failed release that has recovered, unless its checks were waived, and announce that."""
     stays = ""
-    for row in tx.quarantines.standing([watch.service]):
+    for row in tx.quarantines.active([watch.service]):
         if not release.revision.matches(Revision(version=row.version, definition=row.definition)):
             continue
         if not watch.findings.unchecked:
@@ -137,7 +137,9 @@ def _keep(tx: Tx, watch: DeployWatch, release: Release) -> None:
     if release.origin is not Origin.ROLLBACK:
         notice = Notice(
             kind=NoticeKind.ROLLOUT,
-            reason=Told.RELEASE_KEPT.of(service=watch.service, version=watch.version, watch=watch.id, quarantine=stays),
+            reason=NoticeCode.RELEASE_KEPT.of(
+                service=watch.service, version=watch.version, watch=watch.id, quarantine=stays
+            ),
             actor="deploy_watch",
             subject=watch.service,
             facts={"watch": watch.id},
@@ -150,12 +152,14 @@ def describe_failure(watch: DeployWatch, release: Release | None = None) -> Reas
     version = (release.name if release else watch.version) if watch.changes_version and watch.version else ""
     if release is not None and (release.halted or release.cause is FailureCause.ABORTED):
         return describe_ending(watch.service, version, release)
-    return Told.FAILED_AFTER.of(service=watch.service, version=version, occasion=_occasion(watch))
+    return NoticeCode.FAILED_AFTER.of(service=watch.service, version=version, occasion=_occasion(watch))
 
 
 def describe_ending(service: str, version: str, release: Release) -> Reason:
     """Return the beginning of a notice about a release that has ended without a verdict on its revision."""
-    return Told.RELEASE_ENDED.of(service=service, version=version, ending=_ENDINGS.get(release.cause, release.ending))
+    return NoticeCode.RELEASE_ENDED.of(
+        service=service, version=version, ending=_ENDINGS.get(release.cause, release.ending)
+    )
 
 
 def cause_of(release: Release, watch: DeployWatch | None) -> str:

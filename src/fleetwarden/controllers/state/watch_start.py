@@ -36,7 +36,7 @@ from fleetwarden.domain.watches.watch import (
     Findings,
     OnFail,
     Probe,
-    Sight,
+    ProbeResult,
     WatchStatus,
     WatchVerdict,
     down_verdict,
@@ -262,7 +262,7 @@ def _shown_down(tx: Tx, watch: DeployWatch, request: ActionRequest) -> Probe | N
     detail = describe_replicas((str(each.get("id")), str(each.get("detail") or "is down")) for each in down)
     return Probe(
         at=seen,
-        sight=Sight.DOWN,
+        sight=ProbeResult.DOWN,
         ready=int(facts.get("ready", 0)),
         total=int(facts.get("total", 0)),
         version=str(facts.get("version", "")),

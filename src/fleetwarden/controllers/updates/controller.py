@@ -138,7 +138,7 @@ class UpdateController:
         updates, requests = self._plan(found, repositories, before, requested_at)
         if requests:  # only a fresh observation of each service is evidence for its proposal
             chosen = {name: fleet.services[name] for each in requests for name in _parts(each, fleet)}
-            found |= {name: follower_of(each, self._observations.look_at(each)) for name, each in chosen.items()}
+            found |= {name: follower_of(each, self._observations.observe_one(each)) for name, each in chosen.items()}
             planned = self._plan(found, repositories, before, requested_at)[1]
             requests = [each for each in planned if _parts(each, fleet).keys() <= chosen.keys()]
             for request in requests:
@@ -174,7 +174,7 @@ class UpdateController:
         if name not in fleet.index.followers or name not in before or not before[name].available:
             raise NotFound(f"{name} has no available update", hint=hint)
         services = _related(name, fleet, before)
-        seen = self._observations.look(services).seen
+        seen = self._observations.observe(services).seen
         found = {each.name: follower_of(each, seen.get(each.name)) for each in services}
         for member in (name, *before[name].moves_with):
             if member in found and member not in seen:
@@ -227,7 +227,7 @@ class UpdateController:
             return last
         for service in stale:
             last.pop(service.name, None)
-        return {**last, **self._observations.look(stale).seen}
+        return {**last, **self._observations.observe(stale).seen}
 
     def _plan(
         self,

@@ -3,7 +3,7 @@
 from fleetwarden.controllers.runtime.worker import Step
 from fleetwarden.controllers.state.watch_finish import FollowUpResult, describe_ending, describe_failure
 from fleetwarden.domain.identifiers import SECOND, Micros, seconds
-from fleetwarden.domain.notices import Told
+from fleetwarden.domain.notices import NoticeCode
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import Release
@@ -13,8 +13,8 @@ from fleetwarden.ports.stores import Tx, WorkItem
 AGAIN_S = 5.0  # retry delay when a proposal is not yet possible
 BUSY_S = 1.0  # shorter for a busy target, which may be under continual repair
 HELD_S = 10.0  # retry delay during a freeze
-PATIENCE: Micros = 3_600 * SECOND  # from the verdict until the follow-up is left to operators
-HELD_PATIENCE: Micros = 86_400 * SECOND  # the same while a freeze, an allowance or an approval holds the follow-up
+TIMEOUT: Micros = 3_600 * SECOND  # from the verdict until the follow-up is left to operators
+HELD_TIMEOUT: Micros = 86_400 * SECOND  # the same while a freeze, an allowance or an approval holds the follow-up
 COOLDOWN_MAX: Micros = 86_400 * SECOND  # the longest that a scaling block may declare
 
 
@@ -57,11 +57,11 @@ class FailedChange(Record):
         `held` means that a freeze, a start allowance or an approval blocks the follow-up, which may then wait longer.
         """
         if self.watch is not None and self.watch.on_fail is OnFail.SCALE_BACK:
-            patience = PATIENCE + COOLDOWN_MAX
+            timeout = TIMEOUT + COOLDOWN_MAX
         else:
-            patience = HELD_PATIENCE if held else PATIENCE
+            timeout = HELD_TIMEOUT if held else TIMEOUT
         waited = self.now - self.failed_at
-        if waited + int(wait_s * SECOND) > patience:
+        if waited + int(wait_s * SECOND) > timeout:
             return self.escalate(f"abandoned after {seconds(waited) / 60:.0f} minutes: {why}")
         return Step.later(wait_s, why)
 
@@ -71,12 +71,14 @@ class FailedChange(Record):
         A person may read the notification by itself, so the notification also describes the failure.
         """
         note = f"no action is taken: {why}"
-        notice = Told.WATCH_NOT_FOLLOWED_UP.of(service=self.service, failure=self.description, why=why)
+        notice = NoticeCode.WATCH_NOT_FOLLOWED_UP.of(service=self.service, failure=self.description, why=why)
         return FollowUpResult(after_s=None, note=note, severity=severity, notice=notice, refusal=why)
 
     def report(self, what: str) -> FollowUpResult:
         """Return the end of a follow-up that has made its proposal."""
-        return FollowUpResult(after_s=None, note=what, severity="warning", notice=Told.WATCH_FOLLOWED_UP.of(step=what))
+        return FollowUpResult(
+            after_s=None, note=what, severity="warning", notice=NoticeCode.WATCH_FOLLOWED_UP.of(step=what)
+        )
 
 
 def number_in(item: WorkItem, name: str) -> int | None:

@@ -55,7 +55,7 @@ class WatchFollowUp:
             return failed.escalate(f"{name} is no longer in the registry")
         if service.mode is Mode.OBSERVE:
             return failed.escalate("its mode is observe")
-        seen = self._observations.look_at(service)
+        seen = self._observations.observe_one(service)
         if seen is None:
             return failed.retry(AGAIN_S, f"{name} cannot be observed now")
         if failed.watch is not None and failed.watch.on_fail is OnFail.SCALE_BACK:

@@ -143,7 +143,7 @@ class RollbackFollowUp:
     def _database_is_healthy(self, service: Service) -> bool:
         """Observe the service's dependencies, and return whether the databases among them pass a health check."""
         dependencies = all_dependencies(service, self._configuration.current().last_good_fleet.services)
-        return bool(dependencies) and database_is_healthy(dependencies, self._observations.look(dependencies).seen)
+        return bool(dependencies) and database_is_healthy(dependencies, self._observations.observe(dependencies).seen)
 
     def _policy(self, tx: Tx, service: Service) -> PolicyContext:
         return PolicyInputs(self._configuration).open(tx, [service.name])

@@ -17,7 +17,7 @@ from fleetwarden.domain.releases import versions
 from fleetwarden.domain.releases.history import FailureCause
 from fleetwarden.domain.watches import surroundings
 from fleetwarden.domain.watches.surroundings import Response, Streak
-from fleetwarden.domain.watches.watch import DETAIL_MAX, RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
+from fleetwarden.domain.watches.watch import DETAIL_MAX, RECOVERY, DeployWatch, ProbeResult, WatchStatus, WatchVerdict
 from fleetwarden.ports.stores import Tx
 
 Request = Callable[[Collection[str]], Mapping[str, Response]]  # sends a GET to each URL, within a few seconds
@@ -117,7 +117,7 @@ class Surroundings:
         """
         findings, now = watch.findings, tx.now()
         # A failure around the service counts only while the service itself is healthy, after its grace period.
-        counts = watch.last is Sight.HEALTHY and now >= watch.grace_until
+        counts = watch.last is ProbeResult.HEALTHY and now >= watch.grace_until
         causes: dict[str, FailureCause] = {}  # by the reason of the failure, which is "" for a tolerated one
         http = None
         url = _url(fleet.services.get(watch.service))

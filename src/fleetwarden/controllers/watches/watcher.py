@@ -28,7 +28,7 @@ from fleetwarden.domain.errors import FleetError, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet, InstanceStatus, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notices import Told
+from fleetwarden.domain.notices import NoticeCode
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import versions
@@ -40,7 +40,7 @@ from fleetwarden.domain.watches.watch import (
     DeployWatch,
     Findings,
     Probe,
-    Sight,
+    ProbeResult,
     WatchStatus,
     WatchVerdict,
     alert_verdict,
@@ -198,7 +198,7 @@ class DeployWatches:
         responses = self._surroundings.responses(running, fleet)
         ending = {each.service for each in running if each.changes_version and each.deadline <= now}
         answered = {each.name for each in services if each.name in ending and not self._probe_ports(each)}
-        taken = self._observations.look(list(needed.values())) if services else None
+        taken = self._observations.observe(list(needed.values())) if services else None
         seen: Mapping[str, ObservedService] = {} if taken is None else taken.seen
         values = self._values(services, None if taken is None else taken.at)
 
@@ -367,7 +367,7 @@ class _Batch:
         interrupted = self._caused_by_next_action(watch, probe)
         if interrupted:
             findings = watch.findings
-            probe = Probe(at=self._now, sight=Sight.AWAY, detail="the next action is stopping its replicas")
+            probe = Probe(at=self._now, sight=ProbeResult.AWAY, detail="the next action is stopping its replicas")
         changed = not watch.probes or not _same(watch.probes[-1], probe)
         after = _counted(watch, probe, findings, changed=changed)
         after, ends = self._surroundings.judged(self._tx, after, self._fleet, self._seen, self._responses)
@@ -388,7 +388,7 @@ class _Batch:
         if first or changed or outage or (after.findings, after.deadline) != (watch.findings, watch.deadline):
             self._tx.watches.change(after)
         else:  # only its counters move, which one statement does for the whole batch
-            self._same[probe.sight.usable, probe.sight is Sight.HEALTHY].append(watch.seq)
+            self._same[probe.sight.usable, probe.sight is ProbeResult.HEALTHY].append(watch.seq)
         self._later(item, after)
         return None
 
@@ -426,8 +426,8 @@ class _Batch:
         if service is not None and observed is not None and probe.sight.usable:
             findings = with_evidence(findings, service, observed, watch.version)
         probe, states = checked(watch, probe, checks, self._values.get(watch.service, {}), self._baselines.of(watch))
-        if outage and probe.sight.usable and probe.sight is not Sight.HEALTHY:
-            probe = msgspec.structs.replace(probe, sight=Sight.AWAY, detail=outage, output="")
+        if outage and probe.sight.usable and probe.sight is not ProbeResult.HEALTHY:
+            probe = msgspec.structs.replace(probe, sight=ProbeResult.AWAY, detail=outage, output="")
         return watch, probe, msgspec.structs.replace(findings, checks=states)
 
     def _outlasting_rollout(self, watch: DeployWatch, service: Service | None, *, interrupted: bool) -> DeployWatch:
@@ -457,7 +457,7 @@ class _Batch:
         outage = outage_among(service, self._seen, released_at=released_at)
         restarted = restarted_at(service, self._seen)
         restarted_since_release = released_at is not None and restarted > released_at
-        has_gap = watch.last in (None, Sight.BLIND) or self._now - (watch.last_at or 0) > RECONNECT + watch.poll
+        has_gap = watch.last in (None, ProbeResult.BLIND) or self._now - (watch.last_at or 0) > RECONNECT + watch.poll
         if outage or (has_gap and (restarted_since_release or watch.findings.resumes)):
             outage_until = self._now
         elif restarted_since_release:
@@ -502,7 +502,7 @@ class _Batch:
         already_warned = watch.findings.overdue
         # A later rollout reports its own replicas, so there is no warning while one is in progress.
         if overdue and not already_warned and self._tx.outbox.rollout_of(watch.service) is None:
-            reason = Told.WATCH_OVERDUE.of(
+            reason = NoticeCode.WATCH_OVERDUE.of(
                 service=watch.service,
                 version=watch.version,
                 window_s=f"{window_s:g}",
@@ -515,8 +515,8 @@ class _Batch:
 
     def _caused_by_next_action(self, watch: DeployWatch, probe: Probe) -> bool:
         """Whether a later action on the service explains this unhealthy probe, which then must not decide the watch."""
-        degraded = probe.sight in (Sight.DEGRADED, Sight.EARLY)
-        if not (degraded or probe.sight is Sight.DOWN):
+        degraded = probe.sight in (ProbeResult.DEGRADED, ProbeResult.EARLY)
+        if not (degraded or probe.sight is ProbeResult.DOWN):
             return False
         observed = self._seen.get(watch.service)
         if observed is not None and any(each.quiet_until for each in observed.instances):
@@ -620,7 +620,7 @@ def _counted(watch: DeployWatch, probe: Probe, findings: Findings, *, changed: b
         watch,
         made=watch.made + 1,
         usable=watch.usable + probe.sight.usable,
-        healthy=watch.healthy + (probe.sight is Sight.HEALTHY),
+        healthy=watch.healthy + (probe.sight is ProbeResult.HEALTHY),
         last_at=probe.at,
         probes=with_probe(watch.probes, probe) if changed else watch.probes,
         judged=tuple(signal for signal, state in findings.checks.items() if state.judged),

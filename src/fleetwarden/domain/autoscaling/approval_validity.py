@@ -54,8 +54,8 @@ def closed(service: Service | None) -> str | None:
         return "it is no longer in the registry"
     if service.desired is DesiredState.STOPPED:
         return "its desired state is stopped"
-    if service.count_wish is not None:
-        return f"its count is pinned by {service.count_wish.words}"
+    if service.count_origin is not None:
+        return f"its count is pinned by {service.count_origin.words}"
     if service.mode is Mode.OBSERVE:
         return "its mode is observe"
     block = service.scaling

@@ -117,7 +117,7 @@ def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
 
 def is_stop_tolerated(service: Service) -> bool:
     """Whether the service is to stay stopped only because of a stop by hand that nobody has adopted or reverted."""
-    return service.state_wish is not None and service.state_wish.drift is Drift.HELD
+    return service.state_origin is not None and service.state_origin.drift is Drift.HELD
 
 
 def _is_stopped(service: Service, seen: ObservedService) -> bool:

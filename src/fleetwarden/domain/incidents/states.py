@@ -134,8 +134,8 @@ def _contradicts_files(situation: Situation) -> bool:
     if no_count_is_declared or situation.seen.missing:
         return False
     # The reconciler's block also shows drift, but a lost observation replaces that block. So read the drift itself.
-    wishes = (service.state_wish, service.count_wish)
-    has_undecided_drift = any(wish is not None and wish.drift is Drift.HELD for wish in wishes)
+    origins = (service.state_origin, service.count_origin)
+    has_undecided_drift = any(origin is not None and origin.drift is Drift.HELD for origin in origins)
     return not service.wanted and has_undecided_drift
 
 

@@ -34,7 +34,7 @@ class Ending(StrEnum):
     START = auto()  # of a service that was stopped by hand; the drift
 
 
-_PATIENCE: Mapping[Ending, Micros] = {
+_TIMEOUTS: Mapping[Ending, Micros] = {
     Ending.VERDICT: 120 * MINUTE,
     Ending.OUTCOME: 15 * MINUTE,
     Ending.NEW_STEP: MINUTE + MINUTE // 2,
@@ -53,7 +53,7 @@ class Waiting(Record):
 
     def is_overdue(self, now: Micros) -> bool:
         """Whether the story has waited for long enough, and is told as it stands."""
-        return now - self.at >= _PATIENCE[self.ending]
+        return now - self.at >= _TIMEOUTS[self.ending]
 
 
 class Topic(StrEnum):

@@ -7,7 +7,7 @@ from fleetwarden.domain.incidents.model import Incident, IncidentKind
 from fleetwarden.domain.messages.agenda import Agenda, Ending, Waiting
 from fleetwarden.domain.messages.model import IncidentGoesOn, Message, Recipient, Records, Story
 from fleetwarden.domain.next_steps import Verb
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 
 
@@ -42,7 +42,7 @@ class Draft:
             return self._alerts[key]
         return self.records.has_alert(self.recipient.name, key)
 
-    def told_incident(self, service: str) -> Incident | None:
+    def notified_incident(self, service: str) -> Incident | None:
         """Return the service's incident, if the target has an open alert for it."""
         incident = self.records.incident_of(service)
         return incident if incident is not None and self.has_alert(incident.key) else None
@@ -64,7 +64,7 @@ class Draft:
         """Return the envelope of a message about an incident that no notice has asked for."""
         notice = Notice(
             kind=NoticeKind.INCIDENT,
-            reason=Told.INCIDENT_GOES_ON.of(service=incident.subject, state=incident.title),
+            reason=NoticeCode.INCIDENT_GOES_ON.of(service=incident.subject, state=incident.title),
             actor="incident",
             subject=incident.subject,
             severity=severity,

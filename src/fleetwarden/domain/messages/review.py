@@ -12,7 +12,7 @@ from fleetwarden.domain.messages.agenda import DAY, OFFERED, REPEATED_REPAIRS, E
 from fleetwarden.domain.messages.draft import Draft
 from fleetwarden.domain.messages.model import IncidentEnded, Report
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.releases.versions import UNSAVED
 from fleetwarden.domain.updates.model import UpdateState
@@ -126,7 +126,7 @@ def _stability(draft: Draft, story: Waiting, is_overdue: bool) -> bool:
     if count == REPEATED_REPAIRS:
         warning = Notice(
             kind=NoticeKind.ACTION,
-            reason=Told.REPAIRS_REPEATED.of(service=service, count=count, cause=request.reason),
+            reason=NoticeCode.REPAIRS_REPEATED.of(service=service, count=count, cause=request.reason),
             actor=_ACTOR,
             subject=service,
             severity="warning",
@@ -149,7 +149,7 @@ def _stops(draft: Draft, deadline: Micros) -> None:
     lasting = [each for each in stories if each.ref in held and draft.records.service(each.service) is not None]
     if any(each.is_overdue(deadline) for each in lasting):
         names = tuple(sorted(each.service for each in lasting))
-        code = Told.ONE_STILL_STOPPED if len(names) == 1 else Told.SEVERAL_STILL_STOPPED
+        code = NoticeCode.ONE_STILL_STOPPED if len(names) == 1 else NoticeCode.SEVERAL_STILL_STOPPED
         whole_list = ", ".join(names[:STOPS_NAMED_MAX]) if len(names) > STOPS_IN_TITLE else ""
         draft.tell(Notice(kind=NoticeKind.DRIFT, reason=code.of(services=names, all=whole_list), actor=_ACTOR))
         lasting = []

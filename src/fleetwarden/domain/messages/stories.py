@@ -18,7 +18,7 @@ from fleetwarden.domain.messages import lines
 from fleetwarden.domain.messages.agenda import OFFERED, Ending
 from fleetwarden.domain.messages.draft import Draft
 from fleetwarden.domain.messages.model import ApprovalAsked, IncidentEnded, Message
-from fleetwarden.domain.notices import Notice, Told
+from fleetwarden.domain.notices import Notice, NoticeCode
 from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.notifications.kinds import NoticeKind
 from fleetwarden.domain.reasons import Untyped
@@ -26,31 +26,37 @@ from fleetwarden.domain.reconciliation.overrides import ForeignField
 
 _REPEATING = (Source.FOLLOW, Source.RECONCILER, Source.AUTOSCALER)  # they ask again when an approval has expired
 _DELAYED = (IncidentKind.DEGRADED, IncidentKind.UNOBSERVED)  # these have waited before their first notice
-_WORKED = (Told.ACTION_DONE, Told.ACTION_DONE_IN_PART, Told.ACTION_SIMULATED)
-_PART_OF_TOLD_INCIDENT = frozenset(
-    {Found.REPLICAS_MISSING, Found.RESTART_WAITS, Found.ROLLOUT_WAITS, Told.SCALING_NOT_CONVERGED, Told.WATCH_OVERDUE}
+_WORKED = (NoticeCode.ACTION_DONE, NoticeCode.ACTION_DONE_IN_PART, NoticeCode.ACTION_SIMULATED)
+_PART_OF_NOTIFIED_INCIDENT = frozenset(
+    {
+        Found.REPLICAS_MISSING,
+        Found.RESTART_WAITS,
+        Found.ROLLOUT_WAITS,
+        NoticeCode.SCALING_NOT_CONVERGED,
+        NoticeCode.WATCH_OVERDUE,
+    }
 )
 _ALONE = frozenset(
     {
-        Told.ACTION_LEFT_REMOVED,
-        Told.ACTION_SIDE_EFFECT,
-        Told.ALERT_ON_HEALTHY_SERVICE,
-        Told.DOWNGRADED_OUTSIDE,
-        Told.FAILED_RELEASE_RETURNED,
+        NoticeCode.ACTION_LEFT_REMOVED,
+        NoticeCode.ACTION_SIDE_EFFECT,
+        NoticeCode.ALERT_ON_HEALTHY_SERVICE,
+        NoticeCode.DOWNGRADED_OUTSIDE,
+        NoticeCode.FAILED_RELEASE_RETURNED,
         Untyped.TEXT,
     }
 )
 _NO_NEWS = frozenset(
     {
-        Told.ACTION_BEGUN,
-        Told.ACTION_WOULD_BEGIN,
-        Told.ACTION_CANCELLED,
-        Told.ACTION_POSTPONED,
-        Told.DRIFT_AGREED,
-        Told.QUARANTINE_CLEARED,
-        Told.RELEASE_KEPT,
-        Told.RELEASED_OUTSIDE,
-        Told.ROLLOUT_COMMANDED,
+        NoticeCode.ACTION_BEGUN,
+        NoticeCode.ACTION_WOULD_BEGIN,
+        NoticeCode.ACTION_CANCELLED,
+        NoticeCode.ACTION_POSTPONED,
+        NoticeCode.DRIFT_AGREED,
+        NoticeCode.QUARANTINE_CLEARED,
+        NoticeCode.RELEASE_KEPT,
+        NoticeCode.RELEASED_OUTSIDE,
+        NoticeCode.ROLLOUT_COMMANDED,
     }
 )
 
@@ -83,33 +89,40 @@ def _take(draft: Draft, message: Message) -> bool:  # noqa: C901, PLR0912 - one 
         case code if code in _WORKED:
             _worked(draft, _action_of(draft, notice))
             return notice.severity == "info"
-        case Told.ACTION_FAILED:
+        case NoticeCode.ACTION_FAILED:
             return _is_failure_left_to_incident(draft, _action_of(draft, notice))
-        case Told.ACTION_KEEPS_FAILING | Told.SCALING_KEEPS_FAILING:
+        case NoticeCode.ACTION_KEEPS_FAILING | NoticeCode.SCALING_KEEPS_FAILING:
             return _gets_incidents(draft, notice.subject)
-        case Told.STORM_BEGUN | Told.STORM_ENDED | Told.STORM_CLEARED:  # each storm is an incident too
+        case (
+            NoticeCode.STORM_BEGUN | NoticeCode.STORM_ENDED | NoticeCode.STORM_CLEARED
+        ):  # each storm is an incident too
             return draft.is_routed(replace(notice, kind=NoticeKind.INCIDENT, severity="error"))
-        case Told.APPROVAL_REQUESTED:
+        case NoticeCode.APPROVAL_REQUESTED:
             return _ask_once(draft, message)
-        case Told.APPROVAL_EXPIRES | Told.APPROVAL_EXPIRED:
+        case NoticeCode.APPROVAL_EXPIRES | NoticeCode.APPROVAL_EXPIRED:
             return _approval_of(draft, notice).request.source in _REPEATING
         case Found.UPDATE_AVAILABLE | Found.UPDATE_HELD | Found.NOT_UPDATED if notice.severity == "info":
             return _offer(draft, notice.subject)
-        case Told.DRIFT_KEPT | Told.DRIFT_OF_AUTOSCALED_COUNT:
+        case NoticeCode.DRIFT_KEPT | NoticeCode.DRIFT_OF_AUTOSCALED_COUNT:
             return _drift(draft, message)
-        case Told.WATCH_FAILED | Told.WATCH_OF_ROLLBACK_FAILED | Told.WATCH_FOLLOWED_UP | Told.WATCH_NOT_FOLLOWED_UP:
+        case (
+            NoticeCode.WATCH_FAILED
+            | NoticeCode.WATCH_OF_ROLLBACK_FAILED
+            | NoticeCode.WATCH_FOLLOWED_UP
+            | NoticeCode.WATCH_NOT_FOLLOWED_UP
+        ):
             return _failed_watch(draft, notice) if "watch" in notice.facts else _gets_incidents(draft, notice.subject)
-        case Told.CALLED_BACK:
+        case NoticeCode.CALLED_BACK:
             return _called_back(draft, notice.subject)
-        case Told.DOWNGRADED_OUTSIDE | Told.RELEASED_OUTSIDE_UNDOING:
+        case NoticeCode.DOWNGRADED_OUTSIDE | NoticeCode.RELEASED_OUTSIDE_UNDOING:
             return _join_others(draft, message)
         case Found.CANNOT_POLL:
             return _join_polls(draft, notice)
-        case Told.WATCH_NOT_JUDGED | Told.WATCH_NOT_VERIFIED:
+        case NoticeCode.WATCH_NOT_JUDGED | NoticeCode.WATCH_NOT_VERIFIED:
             watch = draft.records.watch(parse_id("V", notice.fact("watch")))
-            return not watch.findings.unchecked or draft.told_incident(notice.subject) is not None
-        case code if code in _PART_OF_TOLD_INCIDENT:
-            return draft.told_incident(notice.subject) is not None
+            return not watch.findings.unchecked or draft.notified_incident(notice.subject) is not None
+        case code if code in _PART_OF_NOTIFIED_INCIDENT:
+            return draft.notified_incident(notice.subject) is not None
     return False
 
 
@@ -158,7 +171,7 @@ def _worked(draft: Draft, action: OutboxRecord) -> None:
     elif request.is_manual or draft.records.release_of(action) is not None:
         return
     elif request.kind == Kind.RESTART:
-        incident = draft.told_incident(service)
+        incident = draft.notified_incident(service)
         if incident is None or incident.kind is IncidentKind.UNOBSERVED or service not in (incident.announced or ()):
             draft.wait(Ending.STABILITY, service, action.seq)
     elif request.source != Source.RECONCILER:
@@ -180,7 +193,7 @@ def _is_failure_left_to_incident(draft: Draft, action: OutboxRecord) -> bool:
     release = draft.records.release_of(action)
     if release is None:
         is_retried = request.kind == Kind.SCALE and not request.is_manual
-        return is_retried and draft.told_incident(request.target) is not None
+        return is_retried and draft.notified_incident(request.target) is not None
     return release.failure is not None or any(map(draft.records.is_covered, draft.records.members_of(release)))
 
 
@@ -224,12 +237,14 @@ def _join_others(draft: Draft, message: Message) -> bool:
     notice = message.notice
     for place, earlier in enumerate(draft.messages):
         reason = earlier.notice.reason
-        is_joined = reason.code == Told.SEVERAL_UNDONE_OUTSIDE
+        is_joined = reason.code == NoticeCode.SEVERAL_UNDONE_OUTSIDE
         if earlier.notice.severity == notice.severity and (is_joined or reason.code == notice.reason.code):
             services, each = reason.args.get("services"), reason.args.get("each")
             if not (isinstance(services, tuple) and isinstance(each, tuple)):
                 services, each = (earlier.notice.subject,), (reason,)
-            joined = Told.SEVERAL_UNDONE_OUTSIDE.of(services=(*services, notice.subject), each=(*each, notice.reason))
+            joined = NoticeCode.SEVERAL_UNDONE_OUTSIDE.of(
+                services=(*services, notice.subject), each=(*each, notice.reason)
+            )
             draft.messages[place] = replace(earlier, notice=replace(earlier.notice, subject="", ref="", reason=joined))
             return True
     return False
@@ -250,7 +265,7 @@ def _called_back(draft: Draft, service: str) -> bool:
     """Leave a member that is to go back to its incident. One that was told is told again with its new step."""
     if not _gets_incidents(draft, service):
         return False
-    if (incident := draft.told_incident(service)) is not None:
+    if (incident := draft.notified_incident(service)) is not None:
         draft.wait(Ending.NEW_STEP, service, incident.seq)
     return True
 
@@ -260,8 +275,8 @@ def _failed_watch(draft: Draft, notice: Notice) -> bool:
     watch = draft.records.watch(parse_id("V", notice.fact("watch")))
     if watch.kind == Kind.SCALE or not _gets_incidents(draft, watch.service):
         return False
-    incident = draft.told_incident(watch.service)
-    is_verdict = notice.reason.code in (Told.WATCH_FAILED, Told.WATCH_OF_ROLLBACK_FAILED)
+    incident = draft.notified_incident(watch.service)
+    is_verdict = notice.reason.code in (NoticeCode.WATCH_FAILED, NoticeCode.WATCH_OF_ROLLBACK_FAILED)
     is_of_release = watch.kind in (Kind.DEPLOY, Kind.ROLLBACK)
     if incident is not None and is_verdict and is_of_release and (incident.notified_at or 0) < watch.started:
         draft.wait(Ending.NEW_STEP, watch.service, incident.seq)

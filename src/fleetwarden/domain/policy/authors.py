@@ -83,12 +83,12 @@ def override_goals(replicas: int | None, state: DesiredState | None) -> set[Goal
 def goals_of(service: Service) -> set[Goal]:
     """The goals that the reconciler works towards for this desired state."""
     goals = set()
-    is_unadopted_drift = service.state_wish is not None and not service.state_wish.person
+    is_unadopted_drift = service.state_origin is not None and not service.state_origin.person
     if service.desired is DesiredState.STOPPED and not is_unadopted_drift:
         goals.add(STOPPED)
     if service.desired is DesiredState.RUNNING and service.replicas:
         goals.add(RUNNING)
-    is_autoscaled = service.scaling is not None and service.count_wish is None
+    is_autoscaled = service.scaling is not None and service.count_origin is None
     if not (is_autoscaled or service.count_as_found):
         goals.add(count_goal(service.replicas))
     if not (service.quarantined or service.rolled_back):

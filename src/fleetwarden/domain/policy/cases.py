@@ -99,7 +99,7 @@ def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
     return ruling, Problem(case.file, case.line, reason)
 
 
-def doubt(policy: Policy, case: Case, ruling: Ruling) -> Problem | None:
+def warning_about(policy: Policy, case: Case, ruling: Ruling) -> Problem | None:
     """A warning about a case that owes its verdict to a malformed request, or to a source that no plane uses for it."""
     if ruling.code == "structure":
         reason = f"{case.name}: no rule was tested: {ruling.reason}; correct the request, or expect code: structure"

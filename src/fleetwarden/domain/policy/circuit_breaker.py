@@ -108,7 +108,7 @@ class BreakerHistory:
         were_up = (name for name in seen if name in self._up and name not in self.fell)
         return [name for name in were_up if judge(None, seen[name]) in _FAILED]
 
-    def look(
+    def record(
         self,
         services: Iterable[Service],
         seen: Mapping[str, ObservedService],

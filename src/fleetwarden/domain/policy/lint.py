@@ -26,7 +26,7 @@ AUTOMATIC = (Tier.AUTO, Tier.AUTO_NOTIFY)
 NAMED = 5  # services that a warning names
 LIKELY = 0.85  # similarity above which a kind counts as a typo
 LIKELY_NAME = 0.75  # the same for names of services, which are shorter
-STRAYS_COMPARED = 50  # each is compared with every service
+UNMATCHED_COMPARED = 50  # each is compared with every service
 
 
 def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
@@ -45,8 +45,8 @@ def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
         if rule.source == Source.API and any(fnmatchcase(kind, rule.kind) for kind in ACTUATED_KINDS):
             remedy = "use source: operator for the CLI, console and HTTP API, or name the custom kinds"
             findings.warn(node, f"source: api matches only custom kinds, never a restart, scale or deploy; {remedy}")
-        if doubt := rule.caller_glob.doubt():
-            findings.warn(node, f"caller: {doubt}")
+        if warning := rule.caller_glob.warning():
+            findings.warn(node, f"caller: {warning}")
         _warn_kind(node, rule, findings)
         _warn_idle_blocks(node, rule, findings, inherited=inherits and not rule.per_caller)
         _warn_broad(node, rule, findings)
@@ -70,7 +70,7 @@ def mistyped_kind(kind: str) -> str:
 def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
     """Rules that match no service.  A rule for an external kind may name anything, so only a near miss is reported."""
     names = {*fleet.services, *fleet.rejected}
-    strays = (
+    unmatched = (
         rule
         for rule in policy.rules
         if names
@@ -78,8 +78,8 @@ def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
         and (rule.target_glob.exact or not any(map(rule.target_glob.matches, names)))
     )
     found = []
-    for number, rule in enumerate(strays):
-        compared = rule.target_glob.exact and number < STRAYS_COMPARED
+    for number, rule in enumerate(unmatched):
+        compared = rule.target_glob.exact and number < UNMATCHED_COMPARED
         if compared and (close := get_close_matches(rule.target, names, 1, LIKELY_NAME)):
             found.append(
                 problem_at(

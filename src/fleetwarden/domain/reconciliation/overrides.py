@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from fleetwarden.domain.actions import Kind
-from fleetwarden.domain.fleet import DesiredState, Drift, ObservedService, Presence, Service, ServiceStatus, Wish
+from fleetwarden.domain.fleet import DesiredState, Drift, ObservedService, Presence, Service, ServiceStatus, ValueOrigin
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339, show_id
 from fleetwarden.domain.lifecycles import Lifecycle
 from fleetwarden.domain.next_steps import Verb, command_of
@@ -148,20 +148,20 @@ def layered(service: Service, override: Override | None, changes: Sequence[Forei
         new |= {"override": override.id, **_raised_to_minimum(service, override)}
         sources.append(f"override {override.id} of {override.by}")
     elif override is not None:
-        origin = Wish(words=f"override {override.id} of {override.by}", person=override.by)
+        origin = ValueOrigin(words=f"override {override.id} of {override.by}", person=override.by)
         new["override"] = override.id
         if override.replicas is not None:
-            new |= {"replicas": override.replicas, "count_wish": origin}
+            new |= {"replicas": override.replicas, "count_origin": origin}
         if override.state is not None:
-            new |= {"desired": override.state, "state_wish": origin}
+            new |= {"desired": override.state, "state_origin": origin}
         sources.append(origin.words if override.replicas is not None else f"state from {origin.words}")
     changes = [change for change in changes if change.pauses or not change.overruled]
     for change in changes:
-        follows_load = service.scaling is not None and "count_wish" not in new
+        follows_load = service.scaling is not None and "count_origin" not in new
         new |= {} if change.overruled else _set_by(change, follows_load=follows_load)
         sources.append(f"{change.field} {'adopted' if change.status is ForeignState.ADOPTED else 'held'} ({change.id})")
     held = [change for change in changes if change.status is ForeignState.HELD]
-    autoscaled = service.scaling is not None and "count_wish" not in new
+    autoscaled = service.scaling is not None and "count_origin" not in new
     if held:
         new["held"] = _describe_hold(service.name, held[-1], autoscaled=autoscaled)
     if any(change.pauses for change in held if not autoscaled or change.field is ForeignField.REPLICAS):
@@ -178,7 +178,7 @@ def _raised_to_minimum(service: Service, override: Override) -> Mapping[str, Any
         return {"scaling": msgspec.structs.replace(block, min=min(max(block.min, minimum), block.max))}
     if minimum <= service.replicas:
         return {}
-    return {"replicas": minimum, "count_wish": Wish(words=f"override {override.id} of {override.by}")}
+    return {"replicas": minimum, "count_origin": ValueOrigin(words=f"override {override.id} of {override.by}")}
 
 
 def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:
@@ -188,14 +188,16 @@ def _set_by(change: ForeignChange, *, follows_load: bool) -> Mapping[str, Any]:
     """
     kept = change.status is ForeignState.ADOPTED
     label = f"{change.id}, adopted by {change.ended_by}," if kept else f"{change.id}, held,"
-    origin = Wish(words=label, person=change.ended_by if kept else "", drift=Drift.ADOPTED if kept else Drift.HELD)
+    origin = ValueOrigin(
+        words=label, person=change.ended_by if kept else "", drift=Drift.ADOPTED if kept else Drift.HELD
+    )
     if change.field is ForeignField.STATE:
-        return {"desired": DesiredState.STOPPED, "state_wish": origin}
+        return {"desired": DesiredState.STOPPED, "state_origin": origin}
     if change.field is ForeignField.VERSION:
         return {"version": change.after}
     # Autoscaling continues from the new count, so it is not pinned. If an override has suspended autoscaling, the drift
     # is held over the override, as it would be over a declared count.
-    return {} if follows_load else {"replicas": int(change.after), "count_wish": origin}
+    return {} if follows_load else {"replicas": int(change.after), "count_origin": origin}
 
 
 def _describe_hold(name: str, change: ForeignChange, *, autoscaled: bool) -> str:
@@ -220,7 +222,7 @@ def asked_for(service: Service, change: Change) -> bool:
         return service.desired is DesiredState.STOPPED
     if change.field is ForeignField.VERSION:
         return service.version == change.after
-    follows_load = service.scaling is not None and service.count_wish is None
+    follows_load = service.scaling is not None and service.count_origin is None
     return not follows_load and str(service.replicas) == change.after
 
 

@@ -34,7 +34,7 @@ from fleetwarden.domain.fleet import (
     Presence,
     Service,
     ServiceStatus,
-    Wish,
+    ValueOrigin,
 )
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.policy.validation import replica_param
@@ -143,7 +143,7 @@ def _have_failed(service: Service, observed: ObservedService, bad: list[Observed
 
 
 def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
-    origin = service.state_wish
+    origin = service.state_origin
     if observed.existing > 0 and _is_stop_enforced(service):
         if (reason := not_ours(service, Kind.STOP)) is not None:
             return NoAction(code="count_not_ours", reason=reason)
@@ -163,14 +163,14 @@ def _is_stop_enforced(service: Service) -> bool:
 
     A stop by hand is enforced only once it is adopted, and only where the files declare a count.
     """
-    drift = None if service.state_wish is None else service.state_wish.drift
+    drift = None if service.state_origin is None else service.state_origin.drift
     return drift is None or (drift is Drift.ADOPTED and not service.count_as_found)
 
 
 def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     if service.replicas == 0:
-        return _settled(service, "scaled_to_zero", "0 replicas, none started", service.count_wish)
-    if is_stopped_by_hand(service, observed) and service.state_wish is None:
+        return _settled(service, "scaled_to_zero", "0 replicas, none started", service.count_origin)
+    if is_stopped_by_hand(service, observed) and service.state_origin is None:
         return NoAction(code="stopped", reason="stopped outside fleetwarden, and no replica count is declared")
     if (owned := not_ours(service, Kind.START)) is not None:
         return NoAction(code="count_not_ours", reason=owned)
@@ -180,7 +180,7 @@ def _towards_started(service: Service, observed: ObservedService) -> PlannedActi
         Presence.STOPPED_BY_US: "stopped earlier, and declared running",
         Presence.STOPPED_BY_OTHER: "stopped outside fleetwarden, but declared running",
     }[observed.presence]
-    origin = service.state_wish or service.count_wish
+    origin = service.state_origin or service.count_origin
     if origin is not None:
         reason = f"{reason}; {origin.words}"
     return PlannedAction(
@@ -233,7 +233,7 @@ def _restart(service: Service, replica: ObservedInstance) -> PlannedAction:
 
 
 def _count(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
-    origin = service.count_wish
+    origin = service.count_origin
     if service.scaling is not None and origin is None:
         if bad:
             return _repair(service, observed, bad)
@@ -287,7 +287,7 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
             return NoAction(code="version_rolled_back", reason=service.rolled_back)
         return _rollout(service, differs)
     if observed.total == 0:
-        return _settled(service, "scaled_to_zero", "0 replicas", service.count_wish)
+        return _settled(service, "scaled_to_zero", "0 replicas", service.count_origin)
     if (older := versions.older_definition(service, observed)) is not None:
         edited = versions.definition(service, observed.version)
         if observed.withheld != edited or not revisions.is_edited_in_place(service, observed.version):
@@ -298,19 +298,21 @@ def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoA
 
 
 def _in_sync(service: Service) -> NoAction:
-    origin = service.count_wish or service.state_wish
+    origin = service.count_origin or service.state_origin
     if origin is None and not service.held:
         return _AS_DECLARED
     # An override of the state alone has not set the count.
-    return _settled(service, "as_declared", "" if service.count_wish else "running", origin)
+    return _settled(service, "as_declared", "" if service.count_origin else "running", origin)
 
 
-def _settled(service: Service, code: str, what: str, wish: Wish | None) -> NoAction:
+def _settled(service: Service, code: str, what: str, origin: ValueOrigin | None) -> NoAction:
     """Describe a service that is in sync with the files, an override or held drift."""
     if service.held:
         return NoAction(code="foreign_held", reason=service.held)
-    description = "as declared" if wish is None else f"as {wish.words} requests"
-    return NoAction(code=code if wish is None else "as_asked", reason=f"{what}, {description}" if what else description)
+    description = "as declared" if origin is None else f"as {origin.words} requests"
+    return NoAction(
+        code=code if origin is None else "as_asked", reason=f"{what}, {description}" if what else description
+    )
 
 
 def _rollout(service: Service, differs: str) -> PlannedAction:
@@ -456,8 +458,8 @@ def _scale_still_needed(request: ActionRequest, service: Service, observed: Obse
         return f"the count of {service.name} is no longer autoscaled by this plane"
     if service.scaling.paused:
         return f"the scaling of {service.name} is now paused"
-    if service.count_wish is not None:
-        return f"the count of {service.name} is pinned by {service.count_wish.words}"
+    if service.count_origin is not None:
+        return f"the count of {service.name} is pinned by {service.count_origin.words}"
     if service.desired is DesiredState.STOPPED or not in_service(service, observed):
         return f"{service.name} is no longer running"
     wanted = int(request.params.get("replicas", -1))

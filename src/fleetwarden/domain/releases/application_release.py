@@ -47,7 +47,9 @@ class Reported(Record):
         absent: list[str] = []
         if application.stops_for_s and part is not None:
             absent = [
-                each for each, its in self.others(name).items() if its.never_took_part or its.went_back_alone(part)
+                each
+                for each, report in self.others(name).items()
+                if report.never_took_part or report.went_back_alone(part)
             ]
         members = (replace(each, version="", unconfirmed="") for each in application.members if each.name not in absent)
         stops_for_s = 0.0 if self.skips_snapshot(name) else application.stops_for_s

@@ -48,7 +48,7 @@ def of_rollback(history: History, release: Release, request: ActionRequest, roll
     taken_back = () if leaving is None else (history.copied_before(leaving), leaving)
     records = [each.protection for each in taken_back if each.protection is not None]
     own = release.protection if rollout is None else rollout.protection
-    record = records[0].with_places(each for its in records for each in its.gaps) if records else own
+    record = records[0].with_places(each for taken in records for each in taken.gaps) if records else own
     if rollout is not None:
         keeps_data = Task.COPY in rollout.tasks
         release = replace(_with_copy(release, rollout), stopped_at=0 if keeps_data else rollout.stopped_at)

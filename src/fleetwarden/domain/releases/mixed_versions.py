@@ -17,9 +17,9 @@ def member_apart(application: Reported, name: str, ahead: Iterable[History]) -> 
     if ours is None or part is None or ours.split_accepted:
         return ""
     went_back = application.record.course is Course.BACK
-    for other, its in application.others(name).items():
-        differ = _is_behind(own.history, its.history, part) or _is_behind(its.history, own.history, part)
-        if (went_back and differ) or _lacks_fix(own.history, part, its.history, its.part):
+    for other, report in application.others(name).items():
+        differ = _is_behind(own.history, report.history, part) or _is_behind(report.history, own.history, part)
+        if (went_back and differ) or _lacks_fix(own.history, part, report.history, report.part):
             return other
     has_missed_release = own.has_gone_back and (part.has_failed or part.recalled)
     running = (

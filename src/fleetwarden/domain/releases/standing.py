@@ -7,7 +7,7 @@ from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.releases.history import History, Origin, Release
 
 
-class Standing(IntEnum):
+class Rank(IntEnum):
     """The ranks of a rollback's targets, the best first."""
 
     SOUND = 0  # it has run through a whole watch, or was found running
@@ -47,18 +47,18 @@ def undoes_own_change(history: History, release: Release) -> bool:
     return own is not None and own is not earlier[0] and bool(own.ready_at) and own.failure is None
 
 
-def rank(history: History, target: Release, leaving: Revision, *, unasked: bool) -> Standing:
+def rank(history: History, target: Release, leaving: Revision, *, unasked: bool) -> Rank:
     """Return the rank of a rollback's target. Only an `unasked` rollback passes over a revision without a verdict."""
     later = (each for each in history.effective if each.number > target.number and not each.revision.matches(leaving))
     if any(map(_must_not_be_skipped, later)):
-        return Standing.OUT_OF_REACH
+        return Rank.OUT_OF_REACH
     if target.has_failed:  # it is no target, and keeps its place only so that the reason names it
-        return Standing.SOUND
+        return Rank.SOUND
     verdict = last_verdict(history, target.revision)
     if verdict is None:
-        return Standing.UNJUDGED if unasked and target.origin is not Origin.ROLLBACK else Standing.SOUND
+        return Rank.UNJUDGED if unasked and target.origin is not Origin.ROLLBACK else Rank.SOUND
     is_blamed = (verdict.has_failed or verdict.alert) and not verdict.accepted
-    return Standing.BLAMED if is_blamed else Standing.SOUND
+    return Rank.BLAMED if is_blamed else Rank.SOUND
 
 
 def _must_not_be_skipped(release: Release) -> bool:

@@ -84,7 +84,7 @@ def next_turn(application: Reported, name: str, now: Micros) -> Turn:
     own = application.reports[name]
     if own.rollback.is_rolling:
         return _restore(application, name, now) if own.restores else Proceed()
-    deploys = {each: its.deploy for each, its in application.reports.items()}
+    deploys = {each: progress.deploy for each, progress in application.reports.items()}
     update = _Move.of(application.record.application, deploys, name, "update")
     if own.part is not None and own.deploy.is_rolling:
         return update.proceed(is_late=now > own.part.at + JOIN_WITHIN)
@@ -99,7 +99,7 @@ def _restore(application: Reported, name: str, now: Micros) -> Proceed:
     assert own.rollback.release is not None
     failures = (each.part.failure for each in application.others(name).values() if each.part)
     called_at = max([own.rollback.release.at, *(each.at for each in failures if each)])
-    rollbacks = {each: its.rollback for each, its in application.reports.items()}
+    rollbacks = {each: progress.rollback for each, progress in application.reports.items()}
     move = _Move.of(application.returning_with(name), rollbacks, name, "rollback")
     return replace(move, awaits_all_from=Stage.STOP).proceed(is_late=own.needs_others and now > called_at + JOIN_WITHIN)
 
@@ -112,12 +112,12 @@ def _go_back(application: Reported, name: str, part: Release) -> GoBack | None:
     own, others = application.reports[name], application.others(name)
     if part.phase is Phase.FAILED:
         return None
-    restoring = next((other for other, its in others.items() if its.needs_others), "")
+    restoring = next((other for other, progress in others.items() if progress.needs_others), "")
     if restoring and part == own.history.released and not own.went_back_alone(part):
-        causes = {its.part.cause for its in others.values() if its.part is not None}
+        causes = {progress.part.cause for progress in others.values() if progress.part is not None}
         reason = f"{restoring}, which was released with it, goes back to a snapshot"
         return GoBack(part=part, reason=reason, is_requested=causes <= {None, FailureCause.TOGETHER})
-    gone = next((other for other, its in others.items() if its.has_gone_back), "")
+    gone = next((other for other, progress in others.items() if progress.has_gone_back), "")
     if gone and own.runs_part and not part.accepted:
         return GoBack(part=part, reason=f"{gone}, which was released with it, has gone back")
     return None
@@ -142,7 +142,7 @@ class _Move(Record):
 
     def join(self) -> Join | Wait | None:
         """A member joins unless the update has gone wrong. One that its platform replaces joins when its turn comes."""
-        if self._first(lambda its: its.has_failed or its.is_recalled) or self._given_up:
+        if self._first(lambda progress: progress.has_failed or progress.is_recalled) or self._given_up:
             return None
         hold = None if self.member.stepped else self._hold(Stage.REPLACE)
         return hold or Join()
@@ -156,7 +156,9 @@ class _Move(Record):
             jobs=self._jobs_elsewhere,
             data=self._data,
             stopped=self._has_stopped,
-            begun_elsewhere=bool(self._first(lambda its: its.has_stopped or its.data is not _D.UNCHANGED)),
+            begun_elsewhere=bool(
+                self._first(lambda progress: progress.has_stopped or progress.data is not _D.UNCHANGED)
+            ),
         )
 
     # The application as a whole
@@ -181,7 +183,7 @@ class _Move(Record):
 
     def _first(self, fits: Callable[[Progress], bool]) -> str:
         """Return the name of the first other member that fits the condition, or ""."""
-        return next((member.name for member, its in self.others.items() if fits(its)), "")
+        return next((member.name for member, progress in self.others.items() if fits(progress)), "")
 
     # When the member halts
 
@@ -192,14 +194,14 @@ class _Move(Record):
         an action that has replaced nothing, and MEMBER_FAILED also fails what it has replaced.
         """
         if self._is_one_way or (self._has_stopped and rollout.replaced):
-            stranded = self._first(lambda its: its.is_stranded)
+            stranded = self._first(lambda progress: progress.is_stranded)
             if stranded and rollout.release and rollout.has_started_new_copy:
                 return self._halt_for(stranded, Halted.MEMBER_ENDED_UNREADY, MEMBER_FAILED)
             return None
         code = MEMBER_FAILED if rollout.replacing else SUPERSEDED
-        if failed := self._first(lambda its: its.has_failed):
+        if failed := self._first(lambda progress: progress.has_failed):
             return self._halt_for(failed, Halted.MEMBER_HAS_FAILED, code)
-        if recalled := self._first(lambda its: its.is_recalled):
+        if recalled := self._first(lambda progress: progress.is_recalled):
             return self._halt_for(recalled, Halted.MEMBER_ROLLED_BACK, code)
         # After another member's early end, only a rollout that has begun and needs no other's health check goes on.
         if self._given_up and (self._unproven or not rollout.replacing):
@@ -214,13 +216,17 @@ class _Move(Record):
     @property
     def _given_up(self) -> str:
         """A member that has ended early. Where all stop for a snapshot, its halt is enough."""
-        halted = self._first(lambda its: its.has_halted) if self.application.stops_for_s else ""
-        return self._first(lambda its: its.has_ended_early) or halted
+        halted = self._first(lambda progress: progress.has_halted) if self.application.stops_for_s else ""
+        return self._first(lambda progress: progress.has_ended_early) or halted
 
     @property
     def _absent(self) -> str:
         """A member that should have begun. One that awaits an approval may take any time."""
-        expected = (member for member, its in self.others.items() if its.release is None and not its.awaits_approval)
+        expected = (
+            member
+            for member, progress in self.others.items()
+            if progress.release is None and not progress.awaits_approval
+        )
         return next((member.name for member in expected if member.stepped), "")
 
     # Whom the member waits for
@@ -236,31 +242,33 @@ class _Move(Record):
 
     @property
     def _unproven(self) -> str:
-        checking = ((member.name, its) for member, its in self.others.items() if member.name in self._beside)
-        return next((name for name, its in checking if not its.has_passed), "")
+        checking = ((member.name, progress) for member, progress in self.others.items() if member.name in self._beside)
+        return next((name for name, progress in checking if not progress.has_passed), "")
 
     def _hold(self, stage: Stage) -> Wait | None:
         """Return the wait for the first member that keeps this member from beginning the stage, if any."""
-        for member, its in self.others.items():
-            if self._lags(member, its, stage):
-                return wait_for(WaitReason.MEMBER, member.name, _ACTIVITIES[its.stage] if its.release else "begin")
+        for member, progress in self.others.items():
+            if self._lags(member, progress, stage):
+                return wait_for(
+                    WaitReason.MEMBER, member.name, _ACTIVITIES[progress.stage] if progress.release else "begin"
+                )
         if stage is not Stage.REPLACE:
             return None
         leaders = self.member.after if self._beside else (*self.member.after, *self.member.behind)
-        for member, its in self.others.items():
+        for member, progress in self.others.items():
             # A one-way member has to replace its replicas, so it does not wait for a member that has given up.
-            waiting_is_futile = self._is_one_way and its.replaces_no_more
-            if member.name in leaders and not (_is_ready(member, its) or waiting_is_futile):
+            waiting_is_futile = self._is_one_way and progress.replaces_no_more
+            if member.name in leaders and not (_is_ready(member, progress) or waiting_is_futile):
                 return wait_for(WaitReason.MEMBER, member.name, "be updated first")
         return None
 
-    def _lags(self, member: Member, its: Progress, stage: Stage) -> bool:
+    def _lags(self, member: Member, progress: Progress, stage: Stage) -> bool:
         """Whether the other member has yet to reach this stage, or takes its turn in the stage first."""
         # A member that has not begun is waited for too, except in the stages that undo a deploy.
-        is_expected = its.is_rolling or (its.release is None and self.awaits_all_from <= stage < Stage.UNDO)
+        is_expected = progress.is_rolling or (progress.release is None and self.awaits_all_from <= stage < Stage.UNDO)
         if not (member.stepped and is_expected):
             return False
-        rollout = its.rollout
+        rollout = progress.rollout
         if stage > Stage.REPLACE and rollout is not None and not rollout.stopped:
             return False  # the other member has not stopped for the snapshot, so it has nothing to undo
         restores = rollout is not None and (rollout.data is _D.RESTORING or rollout.awaits_restore(self._data))
@@ -268,8 +276,8 @@ class _Move(Record):
             return False  # the other member goes on with its new replicas, and leaves the data as it is
         order = self.application.members
         takes_turns = stage in _IN_TURN or (stage is Stage.RESUME and member.name in self.member.after)
-        has_earlier_turn = its.stage == stage and takes_turns and order.index(member) < order.index(self.member)
-        return its.stage < stage or has_earlier_turn
+        has_earlier_turn = progress.stage == stage and takes_turns and order.index(member) < order.index(self.member)
+        return progress.stage < stage or has_earlier_turn
 
 
 def _is_ready(member: Member, progress: Progress) -> bool:

@@ -62,7 +62,7 @@ def _others(request: ActionRequest, running: Iterable[OutboxRecord]) -> list[Out
 
     def is_other(other: ActionRequest) -> bool:
         same_engine = all(other.identity.get(each) == request.identity.get(each) for each in ("host", "endpoint"))
-        same_release = own is not None and (its := _lockstep(other)) is not None and its.id == own.id
+        same_release = own is not None and (theirs := _lockstep(other)) is not None and theirs.id == own.id
         return same_engine and other.target != request.target and not (same_release or other.dry_run)
 
     return [each for each in running if is_other(each.request)]

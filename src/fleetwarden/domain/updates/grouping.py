@@ -21,8 +21,8 @@ from fleetwarden.domain.updates.offers import Candidate, Offers
 from fleetwarden.domain.updates.sets import lagging, may_be_job, target_of
 from fleetwarden.domain.updates.unprotected import undecided_restore
 
-SET_PATIENCE: Micros = 86_400 * SECOND  # then people are notified
-JOB_PATIENCE: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
+SET_TIMEOUT: Micros = 86_400 * SECOND  # then people are notified
+JOB_TIMEOUT: Micros = 300 * SECOND  # the same, where no push to a registry would end the wait
 
 
 class Permission(Record):
@@ -53,10 +53,10 @@ class ApplicationUpdate(Record):
 
 
 class SetWait(Record):
-    """Why an application waits for its set. People are told after `patience`."""
+    """Why an application waits for its set. People are told after `timeout`."""
 
     reason: str
-    patience: Micros
+    timeout: Micros
     lacks_job: bool
 
 
@@ -208,5 +208,5 @@ def wait_of_set(application: ApplicationUpdate, offers: Offers) -> SetWait | Non
         return None
     unchanged = (job.follower.observed for job in jobs if not job.update.available)
     uncertain = any(judge(None, each) is not Availability.COMPLETED for each in unchanged)  # it may be the new one
-    patience = JOB_PATIENCE if unrun or uncertain else SET_PATIENCE
-    return SetWait(reason=f"it moves with its set {name}, and {reason}", patience=patience, lacks_job=bool(unrun))
+    timeout = JOB_TIMEOUT if unrun or uncertain else SET_TIMEOUT
+    return SetWait(reason=f"it moves with its set {name}, and {reason}", timeout=timeout, lacks_job=bool(unrun))

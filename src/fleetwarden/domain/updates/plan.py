@@ -111,7 +111,7 @@ class _Pass:
             return None
         states = []
         for update in (each.update for each in application.members):
-            is_overdue = self._now > (update.seen_at or 0) + wait.patience
+            is_overdue = self._now > (update.seen_at or 0) + wait.timeout
             verb = Verb.DEPLOY_UPDATE if is_overdue and not wait.lacks_job else None
             states.append(
                 update.in_state(UpdateState.HELD if is_overdue else UpdateState.WAITING, wait.reason, verb=verb)

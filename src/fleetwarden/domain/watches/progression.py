@@ -16,7 +16,7 @@ from fleetwarden.domain.releases.history import (
     Release,
 )
 from fleetwarden.domain.releases.progression import TEXT_MAX, rollback_attempt
-from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, Sight, WatchStatus, WatchVerdict
+from fleetwarden.domain.watches.watch import RECOVERY, DeployWatch, ProbeResult, WatchStatus, WatchVerdict
 
 RESUMED_MAX = 3  # further watches of a release whose watch gave no verdict
 
@@ -122,7 +122,7 @@ def _seen_ready(history: History, watch: DeployWatch) -> History:
 
     That makes the started revision a rollback target, even though the revision has not passed a whole watch.
     """
-    healthy = (each for each in watch.probes if each.sight is Sight.HEALTHY and each.version == watch.version)
+    healthy = (each for each in watch.probes if each.sight is ProbeResult.HEALTHY and each.version == watch.version)
     ready_at = next((each.at for each in healthy), None)
     if ready_at is None or watch.kind != Kind.START or not watch.version:
         return history

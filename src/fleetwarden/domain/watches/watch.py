@@ -61,7 +61,7 @@ class OnFail(StrEnum):
     ESCALATE = "escalate"  # notify only
 
 
-class Sight(StrEnum):
+class ProbeResult(StrEnum):
     """The result of one probe."""
 
     HEALTHY = "healthy"
@@ -74,14 +74,14 @@ class Sight(StrEnum):
     @property
     def usable(self) -> bool:
         """Whether the probe says anything about the watched action."""
-        return self not in (Sight.AWAY, Sight.BLIND)
+        return self not in (ProbeResult.AWAY, ProbeResult.BLIND)
 
 
 class Probe(Record):
     """One probe, or the first of several with the same result."""
 
     at: Micros
-    sight: Sight
+    sight: ProbeResult
     ready: int = 0
     total: int = 0
     version: str = ""
@@ -179,18 +179,18 @@ class DeployWatch(Record):
         return f"kept running for {span_s} s" if span_s < 120 else f"kept running for {span_s // 60} min"
 
     @property
-    def last(self) -> Sight | None:
+    def last(self) -> ProbeResult | None:
         """The latest probe's result."""
         return self.probes[-1].sight if self.probes else None
 
     @property
     def serves(self) -> bool:
         """Whether the latest probe that observed the service found it healthy or a replica ready. True without one."""
-        seen = [probe for probe in self.probes if probe.sight is not Sight.BLIND]
+        seen = [probe for probe in self.probes if probe.sight is not ProbeResult.BLIND]
         if not seen:
             return True
         latest = seen[-1]
-        return latest.sight is Sight.HEALTHY or bool(latest.ready)
+        return latest.sight is ProbeResult.HEALTHY or bool(latest.ready)
 
 
 class Quarantine(Record):
@@ -249,14 +249,14 @@ class WatchVerdict(Record):
 def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: Micros) -> Probe:
     """Convert an observation made at `at` into a probe of this watch."""
     if observed is None:
-        return Probe(at=at, sight=Sight.BLIND, detail="it cannot be observed")
+        return Probe(at=at, sight=ProbeResult.BLIND, detail="it cannot be observed")
     if observed.observed_at <= watch.settled:
-        return Probe(at=at, sight=Sight.BLIND, detail="observed before the action finished")
+        return Probe(at=at, sight=ProbeResult.BLIND, detail="observed before the action finished")
     result, detail = _classify(watch, observed)
-    if result is Sight.DOWN and observed.follows_dependency:  # no fault of the watched action
-        result = Sight.DEGRADED
-    if result is Sight.DOWN and observed.observed_at < watch.grace_until:
-        result = Sight.EARLY
+    if result is ProbeResult.DOWN and observed.follows_dependency:  # no fault of the watched action
+        result = ProbeResult.DEGRADED
+    if result is ProbeResult.DOWN and observed.observed_at < watch.grace_until:
+        result = ProbeResult.EARLY
     return Probe(
         at=at,
         sight=result,
@@ -264,7 +264,9 @@ def probe_observation(watch: DeployWatch, observed: ObservedService | None, at: 
         total=observed.total,
         version=", ".join(running(observed))[:DETAIL_MAX],
         detail=detail[:DETAIL_MAX],
-        output=probe_output(_judged_replicas(watch, observed)) if result in (Sight.DOWN, Sight.EARLY) else "",
+        output=probe_output(_judged_replicas(watch, observed))
+        if result in (ProbeResult.DOWN, ProbeResult.EARLY)
+        else "",
     )
 
 
@@ -274,19 +276,19 @@ def _judged_replicas(watch: DeployWatch, observed: ObservedService) -> Sequence[
     return [repaired] if repaired is not None else _of_version(watch, observed) or observed.instances
 
 
-def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str]:
+def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[ProbeResult, str]:
     """Return the result of a probe and its detail. Causes outside the watched action are ruled out first."""
     availability = judge(None, observed)
     if not availability.is_known:
-        return Sight.BLIND, observed.detail or "its state is unknown"
+        return ProbeResult.BLIND, observed.detail or "its state is unknown"
     if any(each.disconnected for each in observed.instances):
-        return Sight.BLIND, "it has lost its network"
+        return ProbeResult.BLIND, "it has lost its network"
     if is_failing_with_node(observed):
-        return Sight.AWAY, "its node is not ready"
+        return ProbeResult.AWAY, "its node is not ready"
     if availability is Availability.NOT_STARTED:
-        return Sight.AWAY, "it is not running"
+        return ProbeResult.AWAY, "it is not running"
     if watch.changes_version and observed.rollout_paused:
-        return Sight.AWAY, "its rollout is paused"
+        return ProbeResult.AWAY, "its rollout is paused"
     if watch.replica:
         replica = _repaired(watch, observed)
         on_orchestrator = observed.generation is not None
@@ -296,33 +298,33 @@ def _classify(watch: DeployWatch, observed: ObservedService) -> tuple[Sight, str
     only_other_versions_run = watch.version and versions and watch.version not in versions
     if watch.changes_version and only_other_versions_run:
         if observed.version == watch.version:  # an orchestrator accepted it and has not started a replica yet
-            return Sight.DEGRADED, f"rollout pending, version {', '.join(versions)} runs"
+            return ProbeResult.DEGRADED, f"rollout pending, version {', '.join(versions)} runs"
         if observed.reverted:
-            return Sight.DOWN, observed.reverted
-        return Sight.AWAY, f"version {', '.join(versions)} runs"
+            return ProbeResult.DOWN, observed.reverted
+        return ProbeResult.AWAY, f"version {', '.join(versions)} runs"
     return _of_service(watch, observed, availability)
 
 
-def _of_service(watch: DeployWatch, observed: ObservedService, availability: Availability) -> tuple[Sight, str]:
+def _of_service(watch: DeployWatch, observed: ObservedService, availability: Availability) -> tuple[ProbeResult, str]:
     """Return the result of a probe of the whole service. `ours` are the replicas of the watched revision."""
     ours = _of_version(watch, observed)
     others = [each for each in observed.instances if watch.findings.partial and each not in ours]
     if others and all(each.status is not InstanceStatus.UP for each in others):
-        return Sight.AWAY, "the other replicas are not ready either"
+        return ProbeResult.AWAY, "the other replicas are not ready either"
     if ours and all(instance.status is InstanceStatus.DOWN for instance in ours):
-        return Sight.DOWN, _because(ours) or observed.detail or "all of its replicas are down"
+        return ProbeResult.DOWN, _because(ours) or observed.detail or "all of its replicas are down"
     if availability is Availability.DOWN and observed.total > 0:
         if any(each.status in (InstanceStatus.STARTING, InstanceStatus.UNKNOWN) for each in observed.instances):
-            return Sight.DEGRADED, observed.detail or "still starting"
-        return Sight.DOWN, _because(observed.instances) or observed.detail or "it is down"
+            return ProbeResult.DEGRADED, observed.detail or "still starting"
+        return ProbeResult.DOWN, _because(observed.instances) or observed.detail or "it is down"
     mixed = watch.changes_version and watch.version and len(running(observed)) > 1
     if is_healthy(observed) and (watch.findings.partial or not mixed):
-        return Sight.HEALTHY, ""
+        return ProbeResult.HEALTHY, ""
     active = [each for each in observed.instances if each in ours or not each.inactive]
     all_others_inactive = len(ours) == len(active) and len(active) < len(observed.instances)
     if ours and all_others_inactive and has_ready_replica(watch, observed):
-        return Sight.AWAY, "replicas of another version have exited, and are left to a person"
-    return Sight.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
+        return ProbeResult.AWAY, "replicas of another version have exited, and are left to a person"
+    return ProbeResult.DEGRADED, observed.detail or f"{observed.ready} of {observed.total} ready"
 
 
 def _repaired(watch: DeployWatch, observed: ObservedService) -> ObservedInstance | None:
@@ -335,15 +337,15 @@ def _repaired(watch: DeployWatch, observed: ObservedService) -> ObservedInstance
     )
 
 
-def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[Sight, str]:
+def _of_replica(watch: DeployWatch, instance: ObservedInstance | None) -> tuple[ProbeResult, str]:
     """Return the result and detail of a probe of the repaired replica. `instance` is None if the replica is gone."""
     if instance is None:
-        return Sight.AWAY, f"replica {watch.replica} is gone"
+        return ProbeResult.AWAY, f"replica {watch.replica} is gone"
     results = {
-        InstanceStatus.UP: Sight.HEALTHY,
-        InstanceStatus.DOWN: Sight.DOWN,
-        InstanceStatus.STARTING: Sight.DEGRADED,
-        InstanceStatus.UNKNOWN: Sight.BLIND,
+        InstanceStatus.UP: ProbeResult.HEALTHY,
+        InstanceStatus.DOWN: ProbeResult.DOWN,
+        InstanceStatus.STARTING: ProbeResult.DEGRADED,
+        InstanceStatus.UNKNOWN: ProbeResult.BLIND,
     }
     return results[instance.status], instance.detail
 
@@ -386,7 +388,7 @@ def with_crashes(watch: DeployWatch, probe: Probe, observed: ObservedService | N
     if risen and crashes >= limit:
         how = f"crashed {crashes} times" if crashes > 1 else "crashed and was restarted"
         detail = f"{listed([show_replica(each) for each in risen])} {how}"
-        probe = replace(probe, sight=Sight.DOWN, detail=detail[:DETAIL_MAX], output="")
+        probe = replace(probe, sight=ProbeResult.DOWN, detail=detail[:DETAIL_MAX], output="")
     return probe, replace(before, restarts=restarts, crashes=crashes)
 
 
@@ -465,13 +467,13 @@ def checked(
     }
     with_problem = (state for state in after.values() if state.problem)
     failing = min(with_problem, key=lambda state: state.shared, default=None)  # prefer a problem that is not shared
-    if failing is None or not probe.sight.usable or probe.sight in (Sight.DOWN, Sight.EARLY):
+    if failing is None or not probe.sight.usable or probe.sight in (ProbeResult.DOWN, ProbeResult.EARLY):
         return probe, after
     if problem := violation(after, checks):
-        return replace(probe, sight=Sight.DOWN, detail=problem), after
+        return replace(probe, sight=ProbeResult.DOWN, detail=problem), after
     if failing.shared:
-        return replace(probe, sight=Sight.AWAY, detail=failing.problem), after
-    result = Sight.EARLY if probe.at < watch.grace_until else Sight.DEGRADED
+        return replace(probe, sight=ProbeResult.AWAY, detail=failing.problem), after
+    result = ProbeResult.EARLY if probe.at < watch.grace_until else ProbeResult.DEGRADED
     return replace(probe, sight=result, detail=failing.problem), after
 
 
@@ -486,19 +488,19 @@ def with_pull_error(watch: DeployWatch, ends: WatchVerdict, observed: ObservedSe
 
 def verdict(watch: DeployWatch, now: Micros, checks: Sequence[SignalCheck] = ()) -> WatchVerdict | None:
     """Return the watch's verdict at `now`, or None if it continues."""
-    if watch.last is Sight.DOWN:
+    if watch.last is ProbeResult.DOWN:
         return down_verdict(watch.probes[-1])
     if now < watch.deadline:
         return None
     if watch.usable == 0:
         return _interrupted((watch.probes[-1].detail if watch.probes else "") or "no usable observation")
-    if watch.last is Sight.AWAY:
+    if watch.last is ProbeResult.AWAY:
         return _interrupted(f"it could not be evaluated when the watch ended ({watch.probes[-1].detail})")
     if watch.healthy == 0:
         state = "ready" if watch.findings.no_health_check else "healthy"
         return WatchVerdict(status=WatchStatus.FAILED, reason=f"never {state} in {watch.usable} checks")
-    seen_at = max((probe.at for probe in watch.probes if probe.sight is not Sight.BLIND), default=0)
-    blind_for_too_long = watch.last is Sight.BLIND and now - seen_at >= BLIND_MAX
+    seen_at = max((probe.at for probe in watch.probes if probe.sight is not ProbeResult.BLIND), default=0)
+    blind_for_too_long = watch.last is ProbeResult.BLIND and now - seen_at >= BLIND_MAX
     if not watch.serves or blind_for_too_long:
         return _interrupted(f"no replica was known to be ready when the watch ended ({watch.probes[-1].detail})")
     mostly_unhealthy = 2 * watch.healthy < watch.made
@@ -564,9 +566,11 @@ def alert_verdict(alerts: Sequence[OpenAlert]) -> WatchVerdict | None:
 
 def overruled(watch: DeployWatch, ends: WatchVerdict) -> DeployWatch:
     """Return the watch with its last probe counted as failed, since an alert or the port probe has overruled it."""
-    if watch.last is not Sight.HEALTHY:
+    if watch.last is not ProbeResult.HEALTHY:
         return watch
-    probe = replace(watch.probes[-1], at=watch.last_at or 0, sight=Sight.DEGRADED, detail=ends.reason[:DETAIL_MAX])
+    probe = replace(
+        watch.probes[-1], at=watch.last_at or 0, sight=ProbeResult.DEGRADED, detail=ends.reason[:DETAIL_MAX]
+    )
     return replace(watch, healthy=watch.healthy - 1, probes=with_probe(watch.probes, probe))
 
 

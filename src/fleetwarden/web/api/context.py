@@ -78,7 +78,7 @@ class ServedPlane(Protocol):
     versions: VersionViews
     logs: ReplicaLogs
     stopping: FleetShutdown
-    wishes: OverrideOperations
+    overrides: OverrideOperations
     handovers: HandoverOperations
     history: History
     planning: PlanOperations

@@ -102,7 +102,7 @@ class EventBatcher:
         for waiting in batch:
             try:
                 authenticate = partial(self._caller, waiting.given, known)
-                ticket, leads = self._plane.events.submit(authenticate, waiting.delivery, told=self._deliver)
+                ticket, leads = self._plane.events.submit(authenticate, waiting.delivery, on_stored=self._deliver)
             except BaseException as error:  # noqa: BLE001 -- handed over to the request, whatever it is
                 waiting.error = error
                 self._settled.append(waiting)

@@ -41,10 +41,10 @@ def incident_card(incident: Item, steps: Sequence[Card], *, with_logs: bool = Tr
     )
 
 
-def vote_button(label: str, approvals: Sequence[Item], decision: str, look: str = "") -> Button:
+def vote_button(label: str, approvals: Sequence[Item], decision: str, style: str = "") -> Button:
     about = formatting.title_of(approvals[0]) if len(approvals) == 1 else ""
     fields = {"job_ids": " ".join(each["short_id"] for each in approvals), "decision": decision}
-    return Button(label=label, form="/page/approvals", fields=fields, look=look, about=about)
+    return Button(label=label, form="/page/approvals", fields=fields, style=style, about=about)
 
 
 def approval_card(approval: Item, update: Item | None = None) -> Card:
@@ -117,7 +117,7 @@ def unknown_card(visit: Visit, action: Item) -> Card:
 
 
 def clear_breaker_button(label: str = "Clear the circuit breaker", reason: str = USUAL_REASON) -> Button:
-    return Button(label=label, form="/page/breaker", fields={"usual_reason": reason}, look="primary")
+    return Button(label=label, form="/page/breaker", fields={"usual_reason": reason}, style="primary")
 
 
 def breaker_card(visit: Visit) -> Card:

@@ -37,7 +37,7 @@ class Button:
     form: str = ""
     fields: Mapping[str, str] = field(default_factory=dict)
     icon: str = ""
-    look: str = ""
+    style: str = ""
     about: str = ""
     confirm: str = ""
     needs_reason: bool = False
@@ -78,8 +78,8 @@ def address(path: str, /, **query: object) -> str:
 
 
 def preview_button(
-    label: str, kind: str, target: str, params: Mapping[str, object] | None = None, *, icon: str = "", look: str = ""
+    label: str, kind: str, target: str, params: Mapping[str, object] | None = None, *, icon: str = "", style: str = ""
 ) -> Button:
     """A link to the preview of an action."""
     page = address("/propose", kind=kind, target=target, **(params or {}))
-    return Button(label=f"{label}…", page=page, opens="dialog", icon=icon, look=look, about=target)
+    return Button(label=f"{label}…", page=page, opens="dialog", icon=icon, style=style, about=target)

@@ -44,13 +44,15 @@ def of_other(visit: Visit, person: str | None, hold: str) -> str:
     return "" if person in (None, "", visit.caller.person) else f"This ends {person}'s {hold}."
 
 
-def lift_button(visit: Visit, freeze: Item, label: str = "Unfreeze", look: str = "") -> list[Button]:
+def lift_button(visit: Visit, freeze: Item, label: str = "Unfreeze", style: str = "") -> list[Button]:
     """None for a freeze that the caller cannot lift. That of a restored store ends only with its release."""
     if freeze["owner"] == "restore" or not may_freeze(visit, freeze["scope"], freeze["value"]):
         return []
     fields = {"id": freeze["id"], "on": "no"}
     confirm = of_other(visit, freeze["owner"], f"freeze of {scope_of(freeze)}")
-    return [Button(label=label, form="/page/freeze", fields=fields, look=look, about=scope_of(freeze), confirm=confirm)]
+    return [
+        Button(label=label, form="/page/freeze", fields=fields, style=style, about=scope_of(freeze), confirm=confirm)
+    ]
 
 
 def freeze_card(visit: Visit, freeze: Item) -> Card:
@@ -73,12 +75,12 @@ def quarantines_of(visit: Visit, name: str) -> dict[str, str]:
     return {each["version"]: each["reason"] for each in found if each["stands"]}
 
 
-def clear_quarantine_button(name: str, reason: str = USUAL_REASON, look: str = "") -> Button:
+def clear_quarantine_button(name: str, reason: str = USUAL_REASON, style: str = "") -> Button:
     return Button(
         label="Clear the quarantine",
         form="/page/quarantine",
         fields={"target": name, "usual_reason": reason},
-        look=look,
+        style=style,
         confirm="The version that failed may then be deployed again, also automatically.",
     )
 
@@ -94,9 +96,9 @@ def quarantine_card(visit: Visit, name: str, versions: Sequence[str], *, follows
     )
 
 
-def _change(label: str, name: str, change: str, look: str = "") -> Button:
+def _change(label: str, name: str, change: str, style: str = "") -> Button:
     fields = {"target": name, "change": change, "usual_reason": USUAL_REASON}
-    return Button(label=label, form="/page/service", fields=fields, look=look)
+    return Button(label=label, form="/page/service", fields=fields, style=style)
 
 
 def clear_override_button(visit: Visit, name: str, override: Item) -> Button:

@@ -293,12 +293,12 @@ def _change_desired_state(request: Request, caller: Caller, form: Form) -> str:
     plane, name, reason = plane_of(request), form.get("target", ""), _reason(form)
     match form.get("change"):
         case "clear":
-            plane.wishes.clear_override(caller, name, reason=reason, only=form.get("override", ""))
+            plane.overrides.clear_override(caller, name, reason=reason, only=form.get("override", ""))
             return f"The override of {name} was cleared."
         case "adopt":
-            return f"{plane.wishes.adopt(caller, name, reason=reason)['message']}."
+            return f"{plane.overrides.adopt(caller, name, reason=reason)['message']}."
         case "revert":
-            return f"{plane.wishes.reassert(caller, name, reason=reason)['message']}."
+            return f"{plane.overrides.reassert(caller, name, reason=reason)['message']}."
         case "dismiss":
             return f"Dismissed: {', '.join(plane.components.events.dismissal.dismiss(caller, name, reason=reason))}."
     raise Malformed("the form names no change", hint="nothing was changed")

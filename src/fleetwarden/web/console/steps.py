@@ -169,15 +169,15 @@ class Steps:
                 return begun or (granted and verb != Verb.BREAK_GLASS)  # a limit may defer a grant
         return False
 
-    def _card(self, step: IncidentStep, look: str) -> Card:
+    def _card(self, step: IncidentStep, style: str) -> Card:
         visit, verb, name = self._visit, Verb(step["verb"]), self._service(step)
         card = Card(id="-".join(["step", self._incident["id"], verb, name, step["kind"], step["ref"]]))
         if verb in APPROVALS:
-            return self._approval(card, step, look)
+            return self._approval(card, step, style)
         if verb not in DECISIONS or verb is Verb.ABORT:
             buttons = self._kept_output(name) if verb is Verb.LOGS else []
             buttons = buttons or buttons_of(visit, verb, name, step["record"], self._reason)
-            buttons = [each if each.form else replace(each, look=look) for each in buttons]
+            buttons = [each if each.form else replace(each, style=style) for each in buttons]
             return replace(card, lines=[step["label"]], buttons=buttons, command="" if buttons else step["command"])
         group = None if verb is Verb.CLEAR_BREAKER else visit.plane.fleet.group_of(name)
         role = Role.ADMIN if verb is Verb.BREAK_GLASS else Role.OPERATOR
@@ -186,16 +186,16 @@ class Steps:
             refusal = f"the file {file} freezes everything until it is removed"
         if refusal:
             return replace(card, lines=[step["label"]], refusal=f"You cannot do this: {refusal}.")
-        buttons = self._buttons(step, look)
+        buttons = self._buttons(step, style)
         is_labelled = bool(buttons) and verb not in (Verb.SETTLE, Verb.REASSERT)
         return replace(card, lines=[] if is_labelled else [step["label"]], buttons=buttons)
 
-    def _buttons(self, step: IncidentStep, look: str) -> list[Button]:
+    def _buttons(self, step: IncidentStep, style: str) -> list[Button]:
         verb, name = Verb(step["verb"]), self._service(step)
         match verb:
             case Verb.LIFT_FREEZE:
                 labelled = ((each, f"Lift the freeze of {holds.scope_of(each)}") for each in self._freezes(step))
-                return [each for one, label in labelled for each in holds.lift_button(self._visit, one, label, look)]
+                return [each for one, label in labelled for each in holds.lift_button(self._visit, one, label, style)]
             case Verb.SETTLE:
                 return cards.settle_buttons(step["ref"])
             case Verb.REASSERT:
@@ -203,7 +203,7 @@ class Steps:
             case Verb.CLEAR_BREAKER:
                 return [cards.clear_breaker_button(step["label"], self._reason)]
             case Verb.CLEAR_QUARANTINE:
-                return [replace(holds.clear_quarantine_button(name, self._reason, look), label=step["label"])]
+                return [replace(holds.clear_quarantine_button(name, self._reason, style), label=step["label"])]
         params = {
             "replica": step["ref"],
             "incident": self._incident["id"],
@@ -211,9 +211,9 @@ class Steps:
             "data": "restore" if verb is Verb.ROLL_BACK_WITH_DATA else "",
         }
         kind = Kind.ROLLBACK if verb in ROLLBACKS else step["kind"] or Kind.RESTART
-        return [preview_button(step["label"], kind, name, params, look=look)]
+        return [preview_button(step["label"], kind, name, params, style=style)]
 
-    def _approval(self, card: Card, step: IncidentStep, look: str) -> Card:
+    def _approval(self, card: Card, step: IncidentStep, style: str) -> Card:
         pending = self._pending(step)
         granted = [each for each in pending if not each["refusal"]]
         label = step["label"]
@@ -221,7 +221,7 @@ class Steps:
             whole = "all " if granted[1:] and granted == pending else ""
             label = f"Approve {whole}{counted(len(granted), 'request')}"
         if granted:
-            card = replace(card, buttons=[replace(cards.vote_button(label, granted, "approved", look), about="")])
+            card = replace(card, buttons=[replace(cards.vote_button(label, granted, "approved", style), about="")])
         else:
             card = replace(card, lines=[step["label"]], refusal=f"You cannot approve this: {pending[0]['refusal']}.")
         if len(pending) > 1:

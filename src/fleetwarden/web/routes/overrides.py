@@ -13,7 +13,7 @@ from fleetwarden.web.api.fields import KeptName, Name, Reason, RequiredReason
 from fleetwarden.web.api.queries import history_from, history_parameters, no_query, reason_from, reason_parameter
 from fleetwarden.web.api.responses import answer
 
-router = APIRouter(tags=["wishes"])
+router = APIRouter(tags=["overrides"])
 REPLICAS_MAX = 100_000
 
 
@@ -58,7 +58,7 @@ def put_service_override(
     Body: `{replicas?, state?, for_s?, reason}`. Role: operator.
     """
     return answer(
-        plane.wishes.put_override(
+        plane.overrides.put_override(
             caller, name, replicas=body.replicas, state=body.state, for_s=body.for_s, reason=body.reason
         )
     )
@@ -70,7 +70,7 @@ def clear_service_override(request: Request, caller: AnyCaller, plane: Plane, na
 
     Role: operator.
     """
-    return answer(plane.wishes.clear_override(caller, name, reason=reason_from(request)))
+    return answer(plane.overrides.clear_override(caller, name, reason=reason_from(request)))
 
 
 @router.post(
@@ -86,7 +86,7 @@ def adopt_changes(
 
     Body: `{reason?}`. Role: operator.
     """
-    return answer(plane.wishes.adopt(caller, name, reason=body.reason or ""))
+    return answer(plane.overrides.adopt(caller, name, reason=body.reason or ""))
 
 
 @router.post(
@@ -102,7 +102,7 @@ def reassert_desired(
 
     Body: `{reason?}`. Role: operator.
     """
-    return answer(plane.wishes.reassert(caller, name, reason=body.reason or ""))
+    return answer(plane.overrides.reassert(caller, name, reason=body.reason or ""))
 
 
 @router.post(

@@ -29,8 +29,8 @@ class BehindProxy:
             message = "this plane answers through its proxy only\n"
             await PlainTextResponse(message, 403, headers={"Cache-Control": "no-store"})(scope, receive, send)
             return
-        told_schemes = [value for name, value in scope["headers"] if name == b"x-forwarded-proto"]
-        if told_schemes == [b"https"]:
+        forwarded_schemes = [value for name, value in scope["headers"] if name == b"x-forwarded-proto"]
+        if forwarded_schemes == [b"https"]:
             scope = {**scope, "scheme": "https"}
         if forwarded := [value for name, value in scope["headers"] if name == b"x-forwarded-for"]:
             # The proxy appends its own peer. A client can write whatever comes before that.

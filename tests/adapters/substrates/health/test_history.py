@@ -61,7 +61,7 @@ def test_an_answer_to_an_earlier_question_changes_nothing() -> None:
 
 def test_a_question_that_could_not_be_asked_is_no_newer_evidence() -> None:
     memory = ProbeHistory().after(ProbeResult(True, "HTTP 200"), 10).after(ProbeResult(None, "no descriptor left"), 20)
-    assert (memory.at, memory.failures, memory.was_well) == (10, 0, True)
+    assert (memory.at, memory.failures, memory.was_healthy) == (10, 0, True)
 
 
 @given(st.lists(st.sampled_from([True, False, None])), st.integers(1, 10), st.floats(0, 3600), st.floats(0, 3600))

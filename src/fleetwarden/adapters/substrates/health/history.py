@@ -26,7 +26,7 @@ class ProbeResult(msgspec.Struct, frozen=True):
 class ProbeHistory(msgspec.Struct, frozen=True):
     """An instance's probe history. `at` is the store's time before the last probe began, if any."""
 
-    was_well: bool = False
+    was_healthy: bool = False
     failures: int = 0  # consecutive
     detail: str = ""
     at: Micros | None = None
@@ -40,15 +40,15 @@ class ProbeHistory(msgspec.Struct, frozen=True):
             return self
         expired = probed.ok is None and self.at is not None and at - self.at >= VERDICT_LASTS
         if probed.unreachable or expired:
-            return ProbeHistory(self.was_well, detail=probed.detail, at=at, unreachable=True)
+            return ProbeHistory(self.was_healthy, detail=probed.detail, at=at, unreachable=True)
         if probed.ok is None:
             return msgspec.structs.replace(self, detail=probed.detail)
         since = self.since if probed.ok == (not self.failures) else at
         if probed.ok:
-            return ProbeHistory(was_well=True, failures=0, detail=probed.detail, at=at, passed=check, since=since)
+            return ProbeHistory(was_healthy=True, failures=0, detail=probed.detail, at=at, passed=check, since=since)
         # A pass from before it went out of reach is too old to outweigh this failure.
-        undecided = self.unreachable and self.was_well and check is not None and self.failures + 1 < check.failures
-        return ProbeHistory(self.was_well, self.failures + 1, probed.detail, at, since=since, unreachable=undecided)
+        undecided = self.unreachable and self.was_healthy and check is not None and self.failures + 1 < check.failures
+        return ProbeHistory(self.was_healthy, self.failures + 1, probed.detail, at, since=since, unreachable=undecided)
 
 
 def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[InstanceStatus, str]:
@@ -57,9 +57,9 @@ def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[Insta
         return InstanceStatus.UNKNOWN, memory.detail
     needed = "" if memory.failures > check.failures else f" of {check.failures}"
     count = f"{memory.detail} ({memory.failures}{needed} failed probes in a row)"
-    if memory.failures and memory.was_well:
+    if memory.failures and memory.was_healthy:
         return (InstanceStatus.DOWN if memory.failures >= check.failures else InstanceStatus.UP), count
-    if memory.was_well:
+    if memory.was_healthy:
         return InstanceStatus.UP, ""
     if age_s < check.start_grace_s:
         left = check.start_grace_s - age_s

@@ -56,7 +56,7 @@ class ProbeMonitor:
     def note_pass(self, instance: Hashable) -> None:
         """Record that a probe outside an observation has passed."""
         with self._lock:
-            self._histories[instance] = replace(self.history(instance), was_well=True, failures=0)
+            self._histories[instance] = replace(self.history(instance), was_healthy=True, failures=0)
 
     def probe(self, by_service: Sequence[Sequence[Probe]], at: Micros) -> None:
         """Run the probes and record their results.

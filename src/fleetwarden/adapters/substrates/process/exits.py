@@ -93,7 +93,7 @@ class ExitWatcher:
             if exited:
                 os.eventfd_write(self._wake, 1)
             for process in exited:
-                self._look(process)
+                self._record_exit(process)
 
     def pinned(self, process: ProcessId) -> bool:
         """Whether a pidfd showed the process to be alive at the last `collect`."""
@@ -111,7 +111,7 @@ class ExitWatcher:
         """
         with self._lock:
             if process in self._watched:
-                self._look_at_all([process])
+                self._record_exits([process])
             description = self._known.get(process)
         if description is not None:
             self._nudge()
@@ -147,18 +147,18 @@ class ExitWatcher:
                     os.eventfd_read(self._wake)
                 found = [self._by_pidfd[fd] for fd, _ in ready if fd in self._by_pidfd]
                 found += self._unpinned
-                blind = not self._look_at_all(found)
+                blind = not self._record_exits(found)
                 exits, self._news = self._news, []
             for ended in exits:
                 self._tell(ended)
             if blind:
                 time.sleep(_POLL_S)  # the pidfd stays readable: without a pause this would spin
 
-    def _look_at_all(self, processes: list[ProcessId]) -> bool:
+    def _record_exits(self, processes: list[ProcessId]) -> bool:
         """Check each process, returning False if /proc is unreadable. Called with the lock held."""
         try:
             for process in processes:
-                self._look(process)
+                self._record_exit(process)
         except FleetError as error:
             log.warning("process exits cannot be read", error=str(error))
             return False
@@ -189,7 +189,7 @@ class ExitWatcher:
         os.close(pidfd)  # the pid may have been reused; polling will find out
         return None
 
-    def _look(self, process: ProcessId) -> None:
+    def _record_exit(self, process: ProcessId) -> None:
         """Record the process's exit, if any. Called with the lock held."""
         description = _ending_of(process)
         if description is None:

@@ -126,7 +126,7 @@ class ProcessObserver:
         spec = _with_own_check(service, service.process, inventory, slot)
         if spec.health.kind is HealthKind.ALIVE:
             return True, ""
-        if probe and not self._monitor.history(slot.leader.id).was_well:
+        if probe and not self._monitor.history(slot.leader.id).was_healthy:
             if not (result := self._prober.probe(service, spec, slot.index, slot.record)).ok:
                 return None, result.detail
             self._monitor.note_pass(slot.leader.id)
@@ -140,7 +140,7 @@ class ProcessObserver:
     def starting(self, process: ProcessId) -> bool:
         """Whether the process has been probed, and has not passed its health check yet."""
         history = self._monitor.history(process)
-        return bool(history.detail) and not history.was_well
+        return bool(history.detail) and not history.was_healthy
 
     def _is_here(self, spec: ProcessSpec) -> bool:
         return spec.host in ("", self._supervisor.host)
@@ -250,7 +250,7 @@ class ProcessObserver:
 
     def _check_in_doubt(self, service: Service, spec: ProcessSpec, inventory: Inventory, slot: SlotView) -> bool:
         """Whether a process that this plane never saw healthy fails only an edited check that has never passed."""
-        if slot.leader is None or slot.record is None or self._monitor.history(slot.leader.id).was_well:
+        if slot.leader is None or slot.record is None or self._monitor.history(slot.leader.id).was_healthy:
             return False
         revision = revisions.revision_of(slot.record)
         stored = revisions.stored_in(inventory).get(revision)
@@ -269,7 +269,7 @@ class ProcessObserver:
         if spec.health.kind is not HealthKind.ALIVE:
             memory = self._monitor.history(slot.leader.id)
             status, reason = judge(spec.health, memory, age_s(slot.leader.ticks))
-            never_ready = not memory.was_well
+            never_ready = not memory.was_healthy
             read_at = at if memory.at is None else min(at, memory.at)
             if memory.failures:  # passes are left out, so that the observation of a healthy service does not change
                 probed = (memory.since, memory.at or 0) if status is InstanceStatus.DOWN else (0, 0)

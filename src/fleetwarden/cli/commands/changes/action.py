@@ -29,7 +29,7 @@ SHORT = {
     "deploy": "deploy_service",
     "rollback": "rollback_service",
 }
-LOOK_EVERY_S = 0.5
+POLL_S = 0.5
 ENDED = frozenset({"succeeded", "failed", "simulated", "abandoned", "recovery_pending"})
 REFUSED = frozenset({"rejected", "expired", "superseded", "voided"})
 NEVER = REFUSED | {"denied", "lapsed"}  # of an external action
@@ -237,7 +237,7 @@ def _await(call: Call, client: PlaneClient, proposed: dict[str, Any], short: Cal
                 proposed["approval"] = approval
                 call.progress(f"{approval['short_id']} is {approval['status']}: {approval['note']}", tone="warn")
                 return False
-        clock.wait(Event(), LOOK_EVERY_S)
+        clock.wait(Event(), POLL_S)
 
 
 def _begun(client: PlaneClient, proposed: dict[str, Any]) -> str | None:

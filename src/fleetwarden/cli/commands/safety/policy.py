@@ -79,12 +79,12 @@ def _show(call: Call, found: PolicyFindings, in_force: dict[str, Any] | None) ->
     if found.problems:
         screen.line(f"{counted(len(found.problems), 'problem')}{stays}", indent=2, tone="bad")
         return
-    doubts = f", {counted(len(found.warnings), 'warning')}" if found.warnings else ""
+    warnings = f", {counted(len(found.warnings), 'warning')}" if found.warnings else ""
     held = ""
     if in_force is not None:
         same = in_force.get("digest") == found.digest
         held = "; it is in force" if same else f"; in force now: {_named(in_force)}"
-    screen.line(f"{found.file} is valid: {counted(found.rules or 0, 'rule')}{doubts}{held}", indent=2, tone="good")
+    screen.line(f"{found.file} is valid: {counted(found.rules or 0, 'rule')}{warnings}{held}", indent=2, tone="good")
 
 
 def _named(in_force: dict[str, Any]) -> str:

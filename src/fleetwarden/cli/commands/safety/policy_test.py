@@ -107,12 +107,12 @@ def explain(
         read = policy_test.policy_of(None if file is None else Path(from_here(file)))
         explained = policy_test.explain(read, fields, fleet=fleet, overrides=overrides or (), at=at, as_action=own)
         answer = policy_test.described(*explained)
-    doubts = [] if own else policy_test.doubts(str(answer["request"]["kind"]), target, fleet)
+    warnings = [] if own else policy_test.warnings_about(str(answer["request"]["kind"]), target, fleet)
     if is_live and fields["kind"] in ACTUATED_KINDS and "substrate" not in answer["request"]:
-        doubts.append(f"the plane has no service {target!r}, so it would refuse this request")
+        warnings.append(f"the plane has no service {target!r}, so it would refuse this request")
     if caller and token is None:
-        doubts.append(f"the person and teams of a token {caller!r} are unknown here: only the name and --team match")
-    show_explained(call, {**answer, "at": at or None, "live": is_live, "warnings": doubts}, basis)
+        warnings.append(f"the person and teams of a token {caller!r} are unknown here: only the name and --team match")
+    show_explained(call, {**answer, "at": at or None, "live": is_live, "warnings": warnings}, basis)
 
 
 def try_cases(

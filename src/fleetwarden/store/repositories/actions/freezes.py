@@ -18,28 +18,28 @@ from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
 
 _F = schema.freezes
-_STANDING = _F.c.lifted_at.is_(None)
+_NOT_LIFTED = _F.c.lifted_at.is_(None)
 
 _INSERT = Statement(write(_F).returning(*_F.c))
 _GET = Statement(sa.select(*_F.c).where(_F.c.seq == param("seq")))
 _LIFT = Statement(
     sa.update(_F)
     .values(lifted_at=param("now"), lifted_by=param("by", str))
-    .where(_F.c.seq == param("of"), _STANDING)
+    .where(_F.c.seq == param("of"), _NOT_LIFTED)
     .returning(*_F.c)
 )
 _ACTIVE = Statement(
-    sa.select(*_F.c).where(_STANDING, sa.or_(_F.c.until.is_(None), _F.c.until > param("now"))).order_by(_F.c.seq)
+    sa.select(*_F.c).where(_NOT_LIFTED, sa.or_(_F.c.until.is_(None), _F.c.until > param("now"))).order_by(_F.c.seq)
 )
 _ENDED = Statement(
     sa.select(*_F.c)
-    .where(_STANDING, _F.c.until.is_not(None), _F.c.until <= param("now"), _F.c.told_at.is_(None))
+    .where(_NOT_LIFTED, _F.c.until.is_not(None), _F.c.until <= param("now"), _F.c.told_at.is_(None))
     .order_by(_F.c.seq)
 )
 _TELL = Statement(
     sa.update(_F)
     .values(told_at=param("now"))
-    .where(_F.c.seq == param("of"), _STANDING, _F.c.until <= param("now"), _F.c.told_at.is_(None))
+    .where(_F.c.seq == param("of"), _NOT_LIFTED, _F.c.until <= param("now"), _F.c.told_at.is_(None))
     .returning(*_F.c)
 )
 _LISTING = Listing(_F, at="at")
@@ -100,7 +100,7 @@ class StoredFreezes:
     def ended(self) -> Sequence[Freeze]:
         return [_freeze(row) for row in self._session.rows(_ENDED, now=self._session.now())]
 
-    def told(self, seq: int) -> Freeze:
+    def record_expiry(self, seq: int) -> Freeze:
         rows = self._session.change(_TELL, of=seq, now=self._session.now())
         if not rows:
             raise Conflict(f"freeze {show_id('F', seq)} has not expired, or its expiry is already recorded")

@@ -97,7 +97,7 @@ def _joined(kind: str, table: sa.Table) -> sa.Select[Any]:
     return chosen.where(of_kind == sa.literal_column(f"'{kind}'"))
 
 
-def _strays(kind: str, table: sa.Table) -> Statement:
+def _unchained(kind: str, table: sa.Table) -> Statement:
     batch = sa.select(table.c.seq).where(table.c.seq > param("after")).order_by(table.c.seq).limit(param("limit"))
     rows = batch.subquery("rows")
     entered = _L.c.kind == sa.literal_column(f"'{kind}'")
@@ -134,7 +134,7 @@ _UNKNOWN = Statement(
     .where(_L.c.kind.not_in([sa.literal_column(f"'{kind}'") for kind in CHANGING]))
     .where(_L.c.position > param("after"), _L.c.position <= param("upto"))
 )
-_STRAYS = {kind: _strays(kind, table) for kind, table in _TABLES.items()}
+_UNCHAINED = {kind: _unchained(kind, table) for kind, table in _TABLES.items()}
 
 
 def enter(session: Session, table: str, row: Mapping[str, Any]) -> None:
@@ -244,8 +244,8 @@ class StoredLedger:
     def kinds(self) -> Sequence[str]:
         return list(CHANGING)
 
-    def strays(self, kind: str, after: int, limit: int) -> tuple[Sequence[int], int | None]:
-        rows = self._rows(_STRAYS[kind], after=after, limit=limit)
+    def unchained(self, kind: str, after: int, limit: int) -> tuple[Sequence[int], int | None]:
+        rows = self._rows(_UNCHAINED[kind], after=after, limit=limit)
         lost = sorted(seq for seq, entry in rows if entry is None)
         return lost, max(seq for seq, _ in rows) if len(rows) == limit else None
 

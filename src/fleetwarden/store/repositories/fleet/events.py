@@ -91,7 +91,7 @@ _ALERTS_OF_SERVICES = Statement(
         _A.c.service.in_(sa.select(each_of("services").c.value)), _A.c["class"] == sa.literal_column("'down'")
     )
 )
-_STANDING = Statement(sa.select(*_A.c).where(_A.c.alert.in_(sa.select(each_of("alerts").c.value))))
+_STATES = Statement(sa.select(*_A.c).where(_A.c.alert.in_(sa.select(each_of("alerts").c.value))))
 _FIRES = _A.c.firing == sa.literal_column("1")
 _FIRING = Statement(sa.select(*_A.c).where(_A.c.origin == param("origin", str), _FIRES))
 _UNRESOLVED = Statement(
@@ -339,8 +339,8 @@ class StoredEvents:
         rows = self._session.rows(_ALERTS_OF_SERVICES, services=self._session.array(services))
         return [_alert(row) for row in rows]
 
-    def standing(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
-        found = map(_alert, self._session.rows(_STANDING, alerts=self._session.array(alerts)))
+    def states_of(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
+        found = map(_alert, self._session.rows(_STATES, alerts=self._session.array(alerts)))
         return {state.alert: state for state in found}
 
     def firing(self, origin: str) -> Sequence[AlertState]:

@@ -38,14 +38,14 @@ _O_INSERT = Statement(write(_O).returning(*_O.c))
 _O_GET = Statement(sa.select(*_O.c).where(_O.c.seq == param("seq")))
 _O_END = Statement(sa.update(_O).values(_END).where(_O.c.seq == param("of"), _OPEN).returning(*_O.c))
 _O_REPLACE = Statement(sa.update(_O).values(_END).where(_O.c.service == param("of", str), _OPEN).returning(_O.c.seq))
-_O_STANDING = Narrowable(
+_ACTIVE_OVERRIDES = Narrowable(
     _O.c.service,
     sa.select(*_O.c).where(_OPEN, sa.or_(_O.c.until.is_(None), _O.c.until > param("now"))).order_by(_O.c.service).where,
 )
 _O_DUE = Statement(sa.select(*_O.c).where(_OPEN, _O.c.until <= param("now")).order_by(_O.c.service))
 _O_LISTING = Listing(_O, at="at", target="service")
 
-_STANDING = one_of(_C.c.status, "held", "adopted")
+_IS_ACTIVE = one_of(_C.c.status, "held", "adopted")
 _C_INSERT = Statement(write(_C).returning(*_C.c))
 _C_GET = Statement(sa.select(*_C.c).where(_C.c.seq == param("seq")))
 _C_MOVE = Statement(
@@ -61,14 +61,14 @@ _C_MOVE = Statement(
     .where(_C.c.seq == param("of"), _C.c.status == param("came_from", str))
     .returning(*_C.c)
 )
-_C_STANDING = Narrowable(
+_ACTIVE_DRIFT = Narrowable(
     _C.c.service,
     sa.select(*_C.c)
-    .where(_STANDING, sa.or_(_C.c.hold_until.is_(None), _C.c.hold_until > param("now")))
+    .where(_IS_ACTIVE, sa.or_(_C.c.hold_until.is_(None), _C.c.hold_until > param("now")))
     .order_by(_C.c.seq)
     .where,
 )
-_C_DUE = Statement(sa.select(*_C.c).where(_STANDING, _C.c.hold_until <= param("now")).order_by(_C.c.seq))
+_C_DUE = Statement(sa.select(*_C.c).where(_IS_ACTIVE, _C.c.hold_until <= param("now")).order_by(_C.c.seq))
 _C_LISTING = Listing(_C, at="at", target="service", kind="field", state="status")
 
 _B_ALL = Statement(sa.select(*_B.c))
@@ -162,8 +162,8 @@ class StoredServiceOverrides:
             raise NotFound(f"there is no override {show_id('O', seq)}")
         raise Conflict(f"override {show_id('O', seq)} has ended already: {_override(there).ended_how}")
 
-    def standing(self, services: Sequence[str] | None = None) -> Sequence[Override]:
-        return [_override(row) for row in _O_STANDING.rows(self._session, services, now=self._session.now())]
+    def active(self, services: Sequence[str] | None = None) -> Sequence[Override]:
+        return [_override(row) for row in _ACTIVE_OVERRIDES.rows(self._session, services, now=self._session.now())]
 
     def due(self) -> Sequence[Override]:
         return [_override(row) for row in self._session.rows(_O_DUE, now=self._session.now())]
@@ -219,8 +219,8 @@ class StoredForeignChanges:
             raise IllegalMove(f"foreign change {old.id} is {old.status.value}, not {came_from.value}")
         return _change(rows[0])
 
-    def standing(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
-        return [_change(row) for row in _C_STANDING.rows(self._session, services, now=self._session.now())]
+    def active(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
+        return [_change(row) for row in _ACTIVE_DRIFT.rows(self._session, services, now=self._session.now())]
 
     def due(self) -> Sequence[ForeignChange]:
         return [_change(row) for row in self._session.rows(_C_DUE, now=self._session.now())]

@@ -27,7 +27,7 @@ _THAT = Statement(
         _ACTIVE,
     )
 )
-_STANDING = Narrowable(_Q.c.service, sa.select(*_Q.c).where(_ACTIVE).order_by(_Q.c.seq).where)
+_ACTIVE_OF = Narrowable(_Q.c.service, sa.select(*_Q.c).where(_ACTIVE).order_by(_Q.c.seq).where)
 _OF_SERVICE = Statement(
     sa.select(*_Q.c).where(_Q.c.service == param("service", str)).order_by(_Q.c.seq.desc()).limit(param("limit"))
 )
@@ -94,8 +94,8 @@ class StoredQuarantines:
         assert row is not None
         return _quarantine(row)
 
-    def standing(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
-        return [_quarantine(row) for row in _STANDING.rows(self._session, services)]
+    def active(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
+        return [_quarantine(row) for row in _ACTIVE_OF.rows(self._session, services)]
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:
         return [_quarantine(row) for row in self._session.rows(_OF_SERVICE, service=service, limit=limit)]

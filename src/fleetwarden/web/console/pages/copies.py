@@ -50,7 +50,7 @@ def copy(visit: Visit) -> Values:
         loss = " It may hold writes that exist nowhere else." if found["unique_writes"] else ""
         fields = {"target": name, "remove": found["id"], "back": f"/services/{name}"}
         confirm = f"This deletes the copy for good.{loss}"
-        buttons.append(Button(label="Remove", form="/page/snapshot", fields=fields, look="danger", confirm=confirm))
+        buttons.append(Button(label="Remove", form="/page/snapshot", fields=fields, style="danger", confirm=confirm))
     path = visit.query.get("path", "")
     return values | {
         "copy": found,

@@ -125,7 +125,7 @@ def _rule_of(visit: Visit, ruling: Item) -> str:
     policy, where = visit.plane.fleet.policy(visit.caller), ruling["source"]
     if ruling["rule"] == "defaults":
         return defaults_in_words(policy["defaults"], has_rules=bool(policy["rules"])).sentence
-    rule = next((rule for rule, its in _rules_of(policy) if its == where), None)
+    rule = next((rule for rule, source in _rules_of(policy) if source == where), None)
     return "" if rule is None else rule_in_words(rule, policy["defaults"], where).sentence
 
 

@@ -318,8 +318,8 @@ def _offer(visit: Visit, card: Card, update: Item, skip: Sequence[Button]) -> Ca
     elif not update["choice"] and state != "failed":
         buttons += skip
     if state in ("available", "held", "waiting") and not update["approval"]:
-        params, look = {"version": update["available"], "update": "yes"}, "" if update["choice"] else "primary"
-        buttons.append(preview_button("Update", Kind.DEPLOY, service, params, look=look))
+        params, style = {"version": update["available"], "update": "yes"}, "" if update["choice"] else "primary"
+        buttons.append(preview_button("Update", Kind.DEPLOY, service, params, style=style))
     if update["paused_by"]:
         return replace(card, buttons=[pause_button(visit, update), *buttons])
     return replace(card, buttons=buttons, more=[pause_button(visit, update)])

@@ -55,7 +55,7 @@ def declare_sets(endpoint: Endpoint, services: Sequence[Service]) -> None:
     for service in services:
         selector, name = spec_of(service).selector, None if service.follow is None else service.follow.set
         if endpoint.sets.get(selector) != name:
-            others = {each: its for each, its in endpoint.sets.items() if each != selector}
+            others = {each: name_of_set for each, name_of_set in endpoint.sets.items() if each != selector}
             endpoint.sets = others if name is None else others | {selector: name}
             endpoint.layout.records.clear()
 
@@ -66,7 +66,11 @@ def foreseen(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]) 
     Which services update together is not known yet. Those of its set will, and those of its project with its image.
     """
     host, name = host_of(endpoint), "" if service.follow is None else service.follow.set
-    of_set = frozenset(selector for selector, its in endpoint.sets.items() if its == name) if name else frozenset()
+    of_set = (
+        frozenset(selector for selector, name_of_set in endpoint.sets.items() if name_of_set == name)
+        if name
+        else frozenset()
+    )
     key = replicas[0].settled.id, service.rollout, of_set, _uncopied(endpoint, service, replicas)
     records = endpoint.layout.records
     if key not in records:

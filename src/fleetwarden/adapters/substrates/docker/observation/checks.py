@@ -62,7 +62,7 @@ class ExternalChecks:
         spec = spec_of(service)
         check, history = spec.health, self._monitor.history(_key(container, spec.health))
         target = digest(check.target)
-        if history.was_well:
+        if history.was_healthy:
             self._state.record_check(spec.selector, target)
         status, detail = judge(check, history, (self._clock.now() - container.started_at) / SECOND)
         cannot_run = status is InstanceStatus.UNKNOWN and history.at is None and bool(history.detail)
@@ -71,7 +71,7 @@ class ExternalChecks:
         return replace(
             container,
             health="unreachable" if history.unreachable else health,
-            was_healthy=history.was_well,
+            was_healthy=history.was_healthy,
             start_period_s=check.start_grace_s,
             probe_output=detail,
             probed=(history.since, history.at or 0) if counts else (0, 0),
