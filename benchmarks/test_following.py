@@ -10,7 +10,7 @@ from functools import partial
 import httpx2
 import pytest
 
-from tests.app.test_updates import ADMIN, Fleet
+from tests.controllers.updates.test_updates import ADMIN, Fleet
 from tests.registries import PASSWORD, USER, FakeRegistry, login_file
 
 ROUNDS = 9

@@ -1,4 +1,4 @@
-"""Print the table `_PAIR_BITS` of `domain/word_shapes.py`, from the words in Python's standard library."""
+"""Print the table `_PAIR_BITS` of `domain/secrets/word_shapes.py`, from the words in Python's standard library."""
 
 import math
 import re

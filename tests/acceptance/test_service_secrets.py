@@ -6,7 +6,7 @@ import pytest
 
 from tests.acceptance.cli.world import eventually, world_in
 from tests.adapters.notifications.test_targets import service as service  # noqa: PLC0414
-from tests.domain.test_secret_values import planted
+from tests.domain.secrets.test_values import planted
 
 POLICY = "rules: [{kind: start_service, target: web, tier: auto}]"
 

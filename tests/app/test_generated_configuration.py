@@ -20,7 +20,7 @@ from fleetwarden.app.settings import GENERATED, load_settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notifications.parser import read_notify_file
+from fleetwarden.domain.messages.parser import read_notify_file
 from fleetwarden.domain.registry.selectors import Selected, with_selected
 from fleetwarden.domain.specs.follow import FollowBlock
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice

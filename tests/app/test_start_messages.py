@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.app.notifications.tested import CheckedChannel
 from fleetwarden.cli.commands.setup.from_labels import _unreached
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 
 
 @pytest.mark.parametrize(("second", "nobody"), [(None, 0), ("refused", 1)])

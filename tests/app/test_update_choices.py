@@ -7,7 +7,7 @@ from fleetwarden.app.actions.approvals import NotExecuted
 from fleetwarden.app.auth.identity import Forbidden
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.ports.stores import Page
-from tests.app.test_updates import ADMIN, Fleet
+from tests.controllers.updates.test_updates import ADMIN, Fleet
 from tests.registries import FakeRegistry
 
 pytestmark = pytest.mark.slow

@@ -31,7 +31,7 @@ PLANTED = {
     "acyclic": ("domain/planted.py", "import fleetwarden.domain.planted_too"),
     "domain-is-pure": ("domain/planted.py", "import time"),
     "controllers-reach-through-ports": ("controllers/planted.py", "import fleetwarden.adapters"),
-    "records-inward": ("controllers/approvals.py", "import fleetwarden.wording.sentences"),
+    "records-inward": ("controllers/approvals.py", "import fleetwarden.wording.speaker"),
     "one-executor": ("controllers/planted.py", "import fleetwarden.ports.actuation"),
     "autoscaler-cannot-act": ("controllers/autoscaler/controller.py", "import fleetwarden.controllers.planted"),
     "engine-local-writes-no-intent": (
@@ -87,8 +87,9 @@ def test_the_domain_imports_only_modules_without_io() -> None:
     assert found == []
 
 
-def test_presentation_imports_only_the_standard_library() -> None:
-    nodes = [node for path in (PACKAGE / "presentation").glob("*.py") for node in ast.walk(parsed(path))]
+def test_the_formatting_that_every_command_loads_imports_only_the_standard_library() -> None:
+    light = ("__init__", "busy", "help_entries", "labels", "postmortem", "snapshots", "times")
+    nodes = [node for name in light for node in ast.walk(parsed(PACKAGE / f"wording/{name}.py"))]
     names = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     names += [node.module for node in nodes if isinstance(node, ast.ImportFrom)]
     assert {name.partition(".")[0] for name in names} <= sys.stdlib_module_names

@@ -5,7 +5,7 @@ import functools
 
 import pytest
 
-from fleetwarden.presentation.help_entries import entries, entries_for, page_text
+from fleetwarden.wording.help_entries import entries, entries_for, page_text
 from tests.architecture.test_docs import anchors
 from tests.architecture.test_offered_commands import text_of
 from tests.architecture.test_style import ROOT, modules, parsed

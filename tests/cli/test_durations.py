@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fleetwarden.cli.durations import span_s
-from fleetwarden.presentation.times import spelled
+from fleetwarden.wording.times import spelled
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import pytest
 
 from fleetwarden.cli.durations import since_of
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation.times import ago, localised, parsed, shown, zoned
+from fleetwarden.wording.times import ago, localised, parsed, shown, zoned
 
 NOW = parsed("2026-12-02T12:00:00.000000Z")  # 14:00 on the wall of these tests
 

@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from fleetwarden.domain.identifiers import SECOND
-from tests.app.test_incidents import OnCall
 from tests.compatibility.releases import checkout
+from tests.controllers.incidents.test_incidents import OnCall
 
 pytestmark = pytest.mark.slow
 # It runs in the release's source tree, and prints the time at which its plane stops and the keys that it has sent.

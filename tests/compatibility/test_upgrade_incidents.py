@@ -8,8 +8,8 @@ import pytest
 
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.store.factory import open_store
-from tests.app.test_incidents import OnCall
 from tests.compatibility.releases import checkout
+from tests.controllers.incidents.test_incidents import OnCall
 
 pytestmark = pytest.mark.slow
 RELEASE = "0f54cea1"

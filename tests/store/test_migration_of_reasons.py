@@ -14,7 +14,7 @@ from fleetwarden.domain.failures import Note
 from fleetwarden.domain.reasons import Reason, Untyped
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.wording.outputs import in_full, with_output
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 MIGRATION = importlib.import_module("fleetwarden.store.migrations.versions.0030_reasons")
 TABLES = {

@@ -9,9 +9,9 @@ import msgspec
 
 import fleetwarden
 from fleetwarden.domain.reasons import Code, Reason, Untyped
-from fleetwarden.presentation.help_entries import entries
 from fleetwarden.wording.catalogue import CATALOGUE
-from fleetwarden.wording.sentences import FIELD, Speaker, say
+from fleetwarden.wording.help_entries import entries
+from fleetwarden.wording.speaker import FIELD, Speaker, say
 
 SOURCE = Path(fleetwarden.__file__).parent
 

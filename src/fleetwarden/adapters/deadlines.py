@@ -14,7 +14,7 @@ from fleetwarden.domain.actions import ActionRequest, Outcome
 from fleetwarden.domain.errors import NotCalled, Retryable
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.ports.actuation import ActuationCall, FleetActuator
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.notices import Channel, Message

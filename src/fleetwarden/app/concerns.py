@@ -4,7 +4,7 @@ from fleetwarden.app.responses import concerns as responses
 from fleetwarden.domain.concerns import Concern, Topic, opening
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.ports.stores import Tx
-from fleetwarden.wording.sentences import entry_of, sentence_of
+from fleetwarden.wording.speaker import entry_of, sentence_of
 
 _SHOWN_FROM_THEIR_RECORDS = frozenset(
     {Topic.CONFIGURATION, Topic.DRIFT, Topic.LOST_DATA, Topic.RESTORE, Topic.STALLED_ROLLOUT, Topic.UNKNOWN_OUTCOME}

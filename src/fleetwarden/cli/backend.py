@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, Protocol, cast
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.wall_time import from_wall, to_wall
-from fleetwarden.presentation.times import instant_of
+from fleetwarden.wording.times import instant_of
 lazy from fleetwarden.app.actions.suggestion_report import suggestion_report
 lazy from fleetwarden.app.auth.identity import Unauthenticated, authenticate, local_admin
 lazy from fleetwarden.app.offline import Offline

@@ -6,7 +6,7 @@ from datetime import UTC
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, wall_rfc3339
 from fleetwarden.domain.parsing.durations import parse_duration
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 
 _EXPECTED = "write a number and a unit, such as 90s, 10m, 2h or 7d"
 

@@ -30,7 +30,7 @@ from fleetwarden.controllers.state.desired import effective_configuration
 from fleetwarden.controllers.state.effects import effect_of
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
 from fleetwarden.controllers.state.intents import approval_ended, approval_granted, belongs_to_intent
-from fleetwarden.controllers.state.remedies import notify_of_renewal
+from fleetwarden.controllers.state.playbook_effects import notify_of_renewal
 from fleetwarden.controllers.state.rollback_queue import requeue_rollback
 from fleetwarden.controllers.state.votes import require_approvers
 from fleetwarden.domain.actions import (

@@ -12,8 +12,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeKind
 from fleetwarden.domain.reasons import Code, Reason
 from fleetwarden.domain.records import Record
 

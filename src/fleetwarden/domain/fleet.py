@@ -20,7 +20,7 @@ from fleetwarden.domain.identifiers import JsonValue, Micros, digest
 from fleetwarden.domain.images import RunningImage
 from fleetwarden.domain.protection.record import Protection
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.secret_values import has_named_secret
+from fleetwarden.domain.secrets.values import has_named_secret
 from fleetwarden.domain.signals.busy_block import BusyBlock
 from fleetwarden.domain.specs.follow import FollowBlock, Track
 from fleetwarden.domain.specs.rollout import RolloutBlock

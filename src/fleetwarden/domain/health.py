@@ -9,7 +9,7 @@ from enum import StrEnum
 
 from fleetwarden.domain.identifiers import Micros, seconds
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 
 SCHEMA = "fleet.health.v1"
 DIAGNOSTICS_MAX = 4

@@ -5,7 +5,8 @@ writes its own notices (`concerns.py`). `messages/plan.py` decides who hears of 
 """
 
 from collections.abc import Mapping
-from enum import auto
+from enum import StrEnum, auto
+from typing import Final
 
 import msgspec
 
@@ -13,10 +14,67 @@ from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.images import with_image_id
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notifications.kinds import NoticeKind, kind_of
-from fleetwarden.domain.notifications.parser import SEVERITIES
 from fleetwarden.domain.reasons import Code, Reason, Untyped
 from fleetwarden.domain.records import Record
+
+SEVERITIES = ("critical", "error", "warning", "info")
+
+
+class NoticeKind(StrEnum):
+    """The kinds that routes select. docs/reference/notify-yml.md describes each."""
+
+    INCIDENT = "incident"
+    APPROVAL = "approval"
+    ESCALATION = "escalation"
+    ACTION = "action"
+    UNKNOWN_OUTCOME = "unknown_outcome"
+    REPEATED_FAILURE = "repeated_failure"
+    BREAK_GLASS = "break_glass"
+    ROLLOUT = "rollout"
+    UPDATE = "update"
+    WATCH = "watch"
+    ALERT = "alert"
+    STORM = "storm"
+    SHORTFALL = "shortfall"
+    NO_SIGNAL = "no_signal"
+    NOT_PLACED = "not_placed"
+    NOT_CONVERGED = "not_converged"
+    INCONSISTENT_CHAIN = "inconsistent_chain"
+    DRIFT = "drift"
+    OVERRIDE = "override"
+    FREEZE = "freeze"
+    CONFIGURATION = "configuration"
+    RESTORE = "restore"
+    SHARD_FAILOVER = "shard_failover"
+    PLANE = "plane"
+    WORK = "work"
+    OTHER = "other"
+
+
+ABOUT_HEALTH: Final = frozenset(  # an incident of the same service pages in their place
+    {
+        NoticeKind.ACTION,
+        NoticeKind.ALERT,
+        NoticeKind.ESCALATION,
+        NoticeKind.NOT_CONVERGED,
+        NoticeKind.NOT_PLACED,
+        NoticeKind.REPEATED_FAILURE,
+        NoticeKind.ROLLOUT,
+        NoticeKind.UNKNOWN_OUTCOME,
+        NoticeKind.WATCH,
+    }
+)
+_BY_NAME: Final = {kind.value: kind for kind in NoticeKind}
+
+
+def kind_of(actor: str, detail: Mapping[str, JsonValue]) -> NoticeKind:
+    """A notice's kind. `OTHER` is for one whose detail names no kind, such as a plug-in's."""
+    for field in ("notification", "incident"):
+        if isinstance(name := detail.get(field), str) and name in _BY_NAME:
+            return _BY_NAME[name]
+    if "storm" in detail:
+        return NoticeKind.STORM
+    return NoticeKind.WATCH if actor == "deploy_watch" else NoticeKind.OTHER
 
 
 class Act(Code):

@@ -6,8 +6,8 @@ from typing import Any
 
 from fleetwarden.domain.availability.judgement import Availability
 from fleetwarden.mcp_server.size import Json, shortened
-from fleetwarden.presentation.labels import counted, setting_change
-from fleetwarden.presentation.postmortem import outcome_facts
+from fleetwarden.wording.labels import counted, setting_change
+from fleetwarden.wording.postmortem import outcome_facts
 
 Item = Mapping[str, Any]
 RECORD_FIELDS = {

@@ -15,7 +15,7 @@ from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.parsing.durations import parse_duration
 from fleetwarden.mcp_server import briefs
 from fleetwarden.mcp_server.size import Json, fitted, fitted_page, shortened
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 
 SCALE_FOR_S = 3600  # the default duration of a scale of an autoscaled service
 ERROR_MAX = 2000  # characters

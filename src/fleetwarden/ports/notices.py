@@ -9,8 +9,8 @@ from typing import Protocol
 
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.identifiers import JsonValue, Micros
-from fleetwarden.domain.notifications.grouping import Delivery, DeliveryState
-from fleetwarden.domain.notifications.parser import NotifyDocument, Target
+from fleetwarden.domain.messages.grouping import Delivery, DeliveryState
+from fleetwarden.domain.messages.parser import NotifyDocument, Target
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.pages import Page
 
@@ -70,7 +70,7 @@ class TargetCount(Record):
 
 
 class Deliveries(Protocol):
-    """One row for each message.  See `domain.notifications.grouping` for what a row means."""
+    """One row for each message.  See `domain.messages.grouping` for what a row means."""
 
     def put(self, rows: Sequence[Delivery]) -> None:
         """Insert rows with seq 0. Update the text, count and time of the others, unless already attempted."""

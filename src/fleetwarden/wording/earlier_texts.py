@@ -4,7 +4,7 @@ The ledger is never rewritten, so a message can still quote such a sentence: the
 before the upgrade, or a notice that was not yet delivered.
 """
 
-from fleetwarden.domain.redaction import MASK
+from fleetwarden.domain.secrets.redaction import MASK
 
 _LABELS = ("last output: ", "health check failed: ")
 

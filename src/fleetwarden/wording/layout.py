@@ -6,15 +6,15 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.notifications.fitting import fit
-from fleetwarden.domain.notifications.grouping import CRITICAL, Delivery, Line
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.messages.fitting import fit
+from fleetwarden.domain.messages.grouping import CRITICAL, Delivery, Line
+from fleetwarden.domain.notices import NoticeKind
 from fleetwarden.domain.reasons import Reason
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.notices import Message
-from fleetwarden.presentation.help_entries import entries, entries_for
 from fleetwarden.wording.earlier_texts import masked
-from fleetwarden.wording.sentences import entry_of
+from fleetwarden.wording.help_entries import entries, entries_for
+from fleetwarden.wording.speaker import entry_of
 
 PRODUCT = "fleetwarden"
 SUMMARY_CHARACTERS_MAX = 1000

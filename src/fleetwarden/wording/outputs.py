@@ -8,7 +8,7 @@ from fleetwarden.domain.actions import ActionRequest, Kind, Outcome
 from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import ObservedService, probe_output
 from fleetwarden.domain.reasons import Reason
-from fleetwarden.wording.sentences import Speaker, say
+from fleetwarden.wording.speaker import Speaker, say
 
 
 def with_output(text: str, output: str) -> str:

@@ -13,23 +13,23 @@ from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, seconds
 from fleetwarden.domain.incidents.evidence import cause_and_output, later_output
 from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason
-from fleetwarden.domain.incidents.remedies import DOES_NOT_FIT
-from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.incidents.phrases import action_phrase
+from fleetwarden.domain.incidents.suggestions import DOES_NOT_FIT
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.agenda import ReportLine, Topic, local_time
+from fleetwarden.domain.messages.grouping import CRITICAL
 from fleetwarden.domain.messages.lines import Line
 from fleetwarden.domain.messages.model import IncidentFacts
 from fleetwarden.domain.next_steps import APPROVALS
 from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.grouping import CRITICAL
 from fleetwarden.domain.policy.approvers import describe_needed
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause
 from fleetwarden.domain.releases.outcome import ReleaseOutcome
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
-from fleetwarden.presentation.times import spelled
 from fleetwarden.wording.effects import effect_lines
-from fleetwarden.wording.sentences import Speaker
+from fleetwarden.wording.speaker import Speaker
+from fleetwarden.wording.times import spelled
 
 ACT = "Action needed"
 TITLE_MAX = 160

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.acceptance.cli.browser import PHONE, check_layout
 from tests.acceptance.cli.test_console_updates import console
-from tests.app.test_updates import ADMIN, Fleet
+from tests.controllers.updates.test_updates import ADMIN, Fleet
 from tests.registries import SOURCE, FakeRegistry
 
 pytestmark = pytest.mark.needs("chromium")

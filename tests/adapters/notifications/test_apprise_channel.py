@@ -18,7 +18,7 @@ from fleetwarden.adapters.notifications.apprise_channel import _Listening, libra
 from fleetwarden.adapters.notifications.channel import TargetChannel
 from fleetwarden.adapters.system import SystemClock
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.system import Notice, Notifier
 

@@ -20,9 +20,9 @@ from fleetwarden.adapters.notifications.channel import TargetChannel, destinatio
 from fleetwarden.adapters.notifications.webhook import Webhook
 from fleetwarden.app.config.check import check_notify
 from fleetwarden.domain.errors import FleetError, Misconfigured, Retryable, Throttled
-from fleetwarden.domain.notifications.fitting import fit
-from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.fitting import fit
+from fleetwarden.domain.messages.grouping import Delivery, Fields, Line
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.ports.notices import MessageRejected
 from fleetwarden.wording.layout import message_of
 from tests.ntfy import ntfy

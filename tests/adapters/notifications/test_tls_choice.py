@@ -7,7 +7,7 @@ import pytest
 
 from fleetwarden.adapters.notifications.channel import TargetChannel, destination
 from fleetwarden.domain.errors import Retryable
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from tests.adapters.notifications.test_apprise_channel import MESSAGE, SECRET, no_plugin
 
 ADDRESSES = "from=me@a.example&to=x@b.example"

@@ -12,7 +12,7 @@ from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.injection import Injected
 from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.ports.notices import Message
 from fleetwarden.testing import FakeClock, FakeSubstrate
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.cli.render.approvals import changes, show_approval, show_approvals
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 from tests.cli.answers import AT, approval
 from tests.cli.conftest import Paper
 

@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.cli.invocation import pasteable
 from fleetwarden.cli.render.explain import limit_rows, show_explanation
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 from tests.cli.answers import AT, action, approval, decision, down, execution, service
 from tests.cli.conftest import Paper
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.cli.render.explain import show_scaling
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 from tests.cli.conftest import Paper
 
 NOW = "2026-12-02T12:00:00Z"

@@ -3,7 +3,7 @@
 import pytest
 
 from fleetwarden.cli.render.plan import override_words, show_history, show_overrides, show_plan
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 from tests.cli.answers import AT
 from tests.cli.conftest import Paper
 

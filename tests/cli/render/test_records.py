@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.cli.render.records import LAYOUTS, show_list, show_record
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 from tests.cli.answers import AT, action, decision, execution
 from tests.cli.conftest import Paper
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from fleetwarden.cli.render.shadow import show_report, show_reports
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 from tests.cli.answers import AT
 from tests.cli.conftest import Paper
 

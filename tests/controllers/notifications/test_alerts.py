@@ -4,9 +4,8 @@ import pytest
 
 from fleetwarden.controllers.notifications.delivery import KEPT, NotificationSender
 from fleetwarden.domain.errors import Retryable
-from fleetwarden.domain.notices import Act, Notice, NoticeCode, approval_notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.parser import Route
+from fleetwarden.domain.messages.parser import Route
+from fleetwarden.domain.notices import Act, Notice, NoticeCode, NoticeKind, approval_notice
 from fleetwarden.ports.notices import MessageRejected
 from fleetwarden.store.repositories.fleet.incidents import StoredIncidents
 from tests.controllers.notifications.test_delivery import Source, World, fail

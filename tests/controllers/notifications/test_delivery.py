@@ -12,8 +12,8 @@ from fleetwarden.controllers.notifications.relay import CURSOR, NotificationRela
 from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.errors import Fenced, Retryable, Throttled
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, WINDOW
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
+from fleetwarden.domain.messages.grouping import ATTEMPTS_MAX, WINDOW
+from fleetwarden.domain.messages.parser import NotifyDocument, Route, Target
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.stores import Page, Store
 from tests.store.conftest import Database, database, sqlite, store

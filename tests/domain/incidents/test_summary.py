@@ -1,6 +1,6 @@
 import pytest
 
-from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents import suggestions
 from fleetwarden.domain.incidents.grouping import Group
 from fleetwarden.domain.incidents.lifecycle import advanced
 from fleetwarden.domain.incidents.model import Fault, IncidentKind, NextStep
@@ -11,7 +11,7 @@ APPROVAL = NextStep(verb=Verb.GRANT, label="Approve the rollback", command="", r
 
 
 @pytest.mark.parametrize(
-    "advice", [remedies.try_it("a", "X-1", None), remedies.fix_forward("a"), remedies.reunite("a")[0]]
+    "advice", [suggestions.try_it("a", "X-1", None), suggestions.fix_forward("a"), suggestions.reunite("a")[0]]
 )
 @pytest.mark.parametrize("order", [1, -1])
 def test_the_approval_of_one_member_comes_before_advice_on_another(advice, order):
@@ -38,7 +38,7 @@ def test_services_that_fail_together_each_keep_their_way_back():
             since=0,
             kind=IncidentKind.FAILED_RELEASE,
             title=name,
-            steps=(remedies.inspect(name), remedies.roll_back_update(name, "2.0", 1)),
+            steps=(suggestions.inspect(name), suggestions.roll_back_update(name, "2.0", 1)),
         )
         for name in "abc"
     )

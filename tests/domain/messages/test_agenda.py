@@ -9,7 +9,7 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.messages.agenda import Agenda, Ending, ReportLine, Topic, Waiting, is_report_due
 from fleetwarden.domain.messages.lines import Line
 from fleetwarden.wording import stories
-from fleetwarden.wording.sentences import Speaker
+from fleetwarden.wording.speaker import Speaker
 
 MINUTE = 60 * SECOND
 WATCHED = (Waiting(ending=Ending.VERDICT, service="db", ref=1, at=0),)

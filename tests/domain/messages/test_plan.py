@@ -8,10 +8,9 @@ from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.messages.agenda import Agenda, Ending, Waiting
 from fleetwarden.domain.messages.model import Message, Recipient
+from fleetwarden.domain.messages.parser import NotifyDocument, Route, Target
 from fleetwarden.domain.messages.plan import plan
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.releases.versions import UNSAVED
 

@@ -9,7 +9,7 @@ from fleetwarden.domain.registry.labels import settings_among
 from fleetwarden.domain.registry.parser import read_fleet
 from fleetwarden.domain.registry.selectors import Selected, with_selected
 from fleetwarden.domain.specs.follow import FollowBlock
-from fleetwarden.wording.sentences import Speaker
+from fleetwarden.wording.speaker import Speaker
 
 COMPOSE = {"docker": {"compose": {"project": "shop", "service": "web"}}}
 STATEFUL = {

@@ -6,7 +6,7 @@ from fleetwarden.domain.actions import Revision
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reasons import untyped
 from fleetwarden.domain.releases.history import Failure, FailureCause, History, Origin, Release
-from fleetwarden.domain.releases.standing import undoes_own_change
+from fleetwarden.domain.releases.ranking import undoes_own_change
 
 FOUND = ("16", {"origin": Origin.FOUND, "ready_at": 1})
 DEPLOYED = ("17", {"action_seq": 1, "ready_at": 2})

@@ -6,7 +6,7 @@ from fleetwarden.domain.rollout_state import Halt, JobProgress, Rollout
 from fleetwarden.domain.rollouts.report import excerpt, failure_report
 from fleetwarden.domain.sentences import prose
 from fleetwarden.wording.outputs import in_full
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 
 def test_a_failure_has_its_cause_and_then_its_state_and_keeps_output_out_of_its_sentence():

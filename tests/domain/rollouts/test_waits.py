@@ -6,7 +6,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollout_waits import WaitReason, wait_for
 from fleetwarden.domain.rollouts.stalls import stall_of
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 
 @pytest.mark.parametrize("reason", WaitReason)

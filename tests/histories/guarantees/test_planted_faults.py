@@ -25,7 +25,7 @@ from fleetwarden.controllers.observation import allowances
 from fleetwarden.controllers.reconciler import backoff, controller
 from fleetwarden.controllers.watches import rollback, watcher
 from fleetwarden.domain.fleet import Inactive
-from fleetwarden.domain.incidents import advice, lifecycle, notifying, remedies, situation, states, summary
+from fleetwarden.domain.incidents import advice, lifecycle, notifying, situation, states, suggestions, summary
 from fleetwarden.domain.protection import names
 from fleetwarden.domain.releases import turns
 from fleetwarden.domain.releases.history import History
@@ -116,8 +116,8 @@ def an_incident_resolves_by_age(patch):
 
 
 def an_offered_command_does_not_parse(patch):
-    offer = remedies.for_block
-    patch(remedies, "for_block", lambda *given: replace(offer(*given), command="fleetwarden deploy web --version 1"))
+    offer = suggestions.for_block
+    patch(suggestions, "for_block", lambda *given: replace(offer(*given), command="fleetwarden deploy web --version 1"))
 
 
 def an_outage_pages_on_one_observation(patch):

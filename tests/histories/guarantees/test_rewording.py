@@ -7,7 +7,7 @@ import pytest
 
 from fleetwarden.wording.catalogue import CATALOGUE
 from fleetwarden.wording.entries import Entry
-from fleetwarden.wording.sentences import FIELD
+from fleetwarden.wording.speaker import FIELD
 from tests.histories.guarantees import stored
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.simulated.world import SimulatedWorld

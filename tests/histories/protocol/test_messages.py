@@ -19,7 +19,7 @@ from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import FleetError, Retryable, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
+from fleetwarden.domain.messages.parser import NotifyDocument, Route, Target
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.stores import Page, Store, StoreHealth, Tx
 from fleetwarden.store.factory import open_store

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import fleetwarden
-from fleetwarden.domain.notifications.kinds import NoticeKind, kind_of
+from fleetwarden.domain.notices import NoticeKind, kind_of
 from fleetwarden.store.repositories.audit.journal import StoredJournal
 from tests.histories.protocol import history
 

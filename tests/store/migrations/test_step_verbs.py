@@ -10,7 +10,7 @@ from alembic.migration import MigrationContext
 from alembic.operations import Operations
 
 from fleetwarden.domain.incidents.model import Incident
-from fleetwarden.domain.incidents.remedies import news_key
+from fleetwarden.domain.incidents.suggestions import news_key
 
 MIGRATION = importlib.import_module("fleetwarden.store.migrations.versions.0033_step_verbs")
 

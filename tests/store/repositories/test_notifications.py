@@ -7,7 +7,7 @@ import pytest
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notifications.grouping import Delivery, DeliveryState, Line
+from fleetwarden.domain.messages.grouping import Delivery, DeliveryState, Line
 from fleetwarden.ports.notices import BlockedRow
 from fleetwarden.ports.stores import Page, Store, Tx
 from tests.store.conftest import Database

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.app.test_updates import ADMIN, WATCH, Fleet
+from tests.controllers.updates.test_updates import ADMIN, WATCH, Fleet
 
 PATH = "a-rather-long-organisation/platform-engineering/storefront-web-application"
 

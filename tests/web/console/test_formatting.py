@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from fleetwarden.cli.render.status import first_line
 from fleetwarden.domain.actions import ExecutionState, Kind
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.presentation.labels import asked_for, done_words
-from fleetwarden.presentation.times import spelled
 from fleetwarden.web.console import formatting, prose, states
+from fleetwarden.wording.labels import asked_for, done_words
+from fleetwarden.wording.times import spelled
 
 NOW = "2027-01-15T12:00:00.000000Z"
 

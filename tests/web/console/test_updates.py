@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.actions import Outcome
 from fleetwarden.domain.releases.versions import BACKUP_FAILED
-from fleetwarden.presentation.times import since
+from fleetwarden.wording.times import since
 from tests import registries
 from tests.app.fleet.test_block_causes import served
-from tests.app.test_updates import ADMIN, Fleet
 from tests.cli.conftest import Shell
+from tests.controllers.updates.test_updates import ADMIN, Fleet
 from tests.domain.registry.test_labels import labelled
 from tests.registries import SOURCE, FakeRegistry
 from tests.web.console.world import User

@@ -8,7 +8,7 @@ from starlette.testclient import TestClient
 
 from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.web.application import create_app
-from tests.app.test_incidents import WATCH, OnCall
+from tests.controllers.incidents.test_incidents import WATCH, OnCall
 
 ORIGIN = "http://127.0.0.1:8800"
 

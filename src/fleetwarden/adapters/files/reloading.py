@@ -15,7 +15,7 @@ from fleetwarden.adapters.files.folder import MISSING_GRACE_S
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.events.parser import EventsDocument, read_events_file
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.notifications.parser import NotifyDocument, Target, read_notify_file
+from fleetwarden.domain.messages.parser import NotifyDocument, Target, read_notify_file
 from fleetwarden.domain.playbooks.model import PlaybookEntry
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.signals.parser import SignalsDocument, read_signals_file, without_a_file

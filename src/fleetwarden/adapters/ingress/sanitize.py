@@ -15,8 +15,8 @@ from fleetwarden.domain.events.classification import CLASS_LABEL
 from fleetwarden.domain.events.matching import DEFAULT_LABELS
 from fleetwarden.domain.events.workloads import WORKLOAD_LABELS
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.redaction import MASK, redact
-from fleetwarden.domain.secret_values import names_secret
+from fleetwarden.domain.secrets.redaction import MASK, redact
+from fleetwarden.domain.secrets.values import names_secret
 from fleetwarden.domain.wall_time import from_wall
 
 FINGERPRINT_MAX: Final = 128

@@ -20,9 +20,9 @@ from fleetwarden.adapters.notifications.markup import renders_markup, without_ma
 from fleetwarden.adapters.notifications.posting import REJECTIONS
 from fleetwarden.adapters.notifications.tls_choice import DISABLE_TLS, needs_tls
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.notifications.fitting import fit, without_links
-from fleetwarden.domain.notifications.grouping import CRITICAL
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.messages.fitting import fit, without_links
+from fleetwarden.domain.messages.grouping import CRITICAL
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.notices import Message, MessageRejected
 
 SAID_MAX = 300  # characters of Apprise log output

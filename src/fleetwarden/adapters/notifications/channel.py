@@ -14,7 +14,7 @@ from fleetwarden._secret_files import read_secret
 from fleetwarden.adapters.notifications.apprise_channel import AppriseService
 from fleetwarden.adapters.notifications.webhook import Webhook, host_of
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.notifications.parser import TARGETS_MAX, Target, is_http
+from fleetwarden.domain.messages.parser import TARGETS_MAX, Target, is_http
 from fleetwarden.ports.notices import Message
 from fleetwarden.ports.system import Notice, Notifier
 

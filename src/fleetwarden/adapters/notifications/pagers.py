@@ -13,8 +13,8 @@ from urllib.parse import quote
 import msgspec
 
 from fleetwarden.adapters.notifications.posting import post
-from fleetwarden.domain.notifications.fitting import fit
-from fleetwarden.domain.notifications.grouping import CRITICAL
+from fleetwarden.domain.messages.fitting import fit
+from fleetwarden.domain.messages.grouping import CRITICAL
 from fleetwarden.ports.notices import Message
 
 PAGERDUTY: Final = {

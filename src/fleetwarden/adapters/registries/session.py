@@ -18,7 +18,7 @@ from fleetwarden.adapters.registries.logins import Login, Logins
 from fleetwarden.adapters.retry_after import retry_after_s
 from fleetwarden.adapters.tls import accept_older_ca, for_threads
 from fleetwarden.domain.images import HUB
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.updates import RegistryError
 
 BYTES_MAX = 16 * 1024 * 1024

@@ -13,8 +13,8 @@ from fleetwarden.controllers.external.claims import ClaimService
 from fleetwarden.controllers.external.rollout_gate import RolloutGate
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, JsonValue
-from fleetwarden.domain.redaction import MASK, redact
-from fleetwarden.domain.secret_values import names_secret
+from fleetwarden.domain.secrets.redaction import MASK, redact
+from fleetwarden.domain.secrets.values import names_secret
 
 KIND = "canary_rollout"
 TOKEN, KIND_KEY, TARGET_KEY = "token", "kind", "target"

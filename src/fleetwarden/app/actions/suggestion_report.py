@@ -19,8 +19,8 @@ from fleetwarden.domain.policy.suggestions import APPROVALS_MIN, Finding, sugges
 from fleetwarden.domain.policy.track_record import DecisionResult, TrackRecord
 from fleetwarden.ports.configuration import Configuration
 from fleetwarden.ports.stores import Page, Store
-from fleetwarden.presentation.labels import counted
-from fleetwarden.presentation.times import spelled
+from fleetwarden.wording.labels import counted
+from fleetwarden.wording.times import spelled
 
 PAGE = 500
 EVIDENCE_SHARE = 0.3  # of the progress; the replay takes longer

@@ -15,7 +15,7 @@ from fleetwarden.app.plugins import discovery
 from fleetwarden.app.plugins.substrates import providers
 from fleetwarden.domain.errors import Misconfigured, Problem
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target
+from fleetwarden.domain.messages.parser import NotifyDocument, Route, Target
 from fleetwarden.domain.playbooks.parser import read_playbooks_file
 from fleetwarden.domain.policy import lint, parser
 from fleetwarden.domain.policy.overlaps import overlap_warnings

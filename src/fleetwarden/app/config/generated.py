@@ -13,7 +13,8 @@ from fleetwarden.app.config.predecessors import CarriedOver
 from fleetwarden.app.config.scale_switch import SCALE_RULE, SCALE_SETTINGS
 from fleetwarden.app.settings import CLIENT_VARIABLES, ENV_FILE, Settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.notifications.parser import SEVERITIES, Target
+from fleetwarden.domain.messages.parser import Target
+from fleetwarden.domain.notices import SEVERITIES
 from fleetwarden.domain.parsing.spellings import unquoted
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.domain.registry.labels import HEAL, SCALE, UPDATE

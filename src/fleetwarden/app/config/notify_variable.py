@@ -8,7 +8,7 @@ from fleetwarden.adapters.notifications.channel import destination
 from fleetwarden.adapters.notifications.shoutrrr import Untranslatable, translate
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.domain.parsing.spellings import as_urls
 
 _SCHEME = re.compile(r"[A-Za-z][\w+.-]*://")

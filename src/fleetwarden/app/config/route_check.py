@@ -2,8 +2,8 @@
 
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.globs import Glob
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route
+from fleetwarden.domain.messages.parser import NotifyDocument, Route
+from fleetwarden.domain.notices import NoticeKind
 from fleetwarden.domain.parsing.values import close
 
 

@@ -2,7 +2,7 @@
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.ports.stores import Tx
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 
 RECENT: Micros = 86_400 * SECOND
 READ_MAX = 1_000

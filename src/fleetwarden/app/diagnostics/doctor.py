@@ -36,11 +36,11 @@ from fleetwarden.domain.policy.lint import target_warnings, throttle_warnings
 from fleetwarden.domain.policy.overlaps import overlap_warnings
 from fleetwarden.domain.signals.builtin import with_shipped
 from fleetwarden.ports.substrates import Advice, KeepAdvice
-from fleetwarden.presentation.labels import counted
 from fleetwarden.store.factory import open_store
 from fleetwarden.store.sqlite.engine import outdated_sqlite
 from fleetwarden.store.sqlite.lock import network_file_system
 from fleetwarden.store.sqlite.readonly import ReadOnlyStore
+from fleetwarden.wording.labels import counted
 
 _MIB = 1024 * 1024
 UNTIL_CORRECTED = "correct it; until then the last valid version applies, if there is one"

@@ -5,7 +5,7 @@ from fleetwarden.app.diagnostics.checks import Finding
 from fleetwarden.app.rollouts.snapshots import SnapshotOperations
 from fleetwarden.app.updates.protection import ProtectionOperations
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.presentation.snapshots import UNIQUE_WRITES, in_units, next_update_of, size_of, time_of
+from fleetwarden.wording.snapshots import UNIQUE_WRITES, in_units, next_update_of, size_of, time_of
 
 
 def examine_snapshots(snapshots: SnapshotOperations, caller: Caller) -> list[Finding]:

@@ -14,7 +14,7 @@ from fleetwarden.app.bootstrap import Plane
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.identifiers import JsonValue, digest
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 
 KIND = "merge_promotion"
 DETAIL_MAX = 500

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from fleetwarden.domain.identifiers import Micros, instant
-from fleetwarden.domain.redaction import without_colours
+from fleetwarden.domain.secrets.redaction import without_colours
 from fleetwarden.domain.wall_time import from_wall
 from fleetwarden.ports.evidence import RawLog
 

@@ -18,7 +18,7 @@ from fleetwarden.controllers.observation.capture import BYTES_MAX, INSTANCES_MAX
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import Micros, rfc3339
-from fleetwarden.domain.redaction import (
+from fleetwarden.domain.secrets.redaction import (
     LONG_LINE_MAX,
     harmless_words,
     redact,

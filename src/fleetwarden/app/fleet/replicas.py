@@ -15,7 +15,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.stores import Page, Store
 from fleetwarden.ports.substrates import ReplicaUsageSource, Usage, UsageSource

@@ -14,7 +14,7 @@ from fleetwarden.controllers.incidents.timeline import with_ledger
 from fleetwarden.controllers.state.names import incident_names
 from fleetwarden.controllers.state.outcomes import outcome_behind
 from fleetwarden.domain.identifiers import parse_id, rfc3339, show_id
-from fleetwarden.domain.incidents import wording
+from fleetwarden.domain.incidents import phrases
 from fleetwarden.domain.incidents.model import PREFIX, Entry, Incident
 from fleetwarden.domain.incidents.situation import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
@@ -81,7 +81,7 @@ def incident_view(incident: Incident, names: Names) -> responses.Incident:
         "resolved_at": rfc3339(incident.resolved_at),
         "notified_at": rfc3339(incident.notified_at),
         "merged_into": None if incident.merged_into is None else show_id(PREFIX, incident.merged_into),
-        "impact": wording.impact(incident),
+        "impact": phrases.impact(incident),
         "affected": incident.affected,
         "failing": incident.failing,
         "cause": in_full(incident.cause),

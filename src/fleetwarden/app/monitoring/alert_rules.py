@@ -8,7 +8,7 @@ from fleetwarden.adapters.disk import disk_space
 from fleetwarden.app.monitoring.direct_alert import DirectAlert
 from fleetwarden.app.monitoring.store_probe import StoreProbe
 from fleetwarden.controllers.runtime.scheduler import TickState
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.system import Clock
 
 PAGE_AFTER_S = 30.0  # outlasts a restart of the database

@@ -1,13 +1,12 @@
 """Reports a step of the wall clock: in `status` and `doctor` for a day, and in one notification."""
 
 from fleetwarden.domain.identifiers import SECOND, Micros, moment
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.wall_time import ClockStep
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.store.timekeeper import Timekeeper
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 FACT = "plane.clock_step_notified"  # when the last notification was written
 SHOWN_FOR = 86_400 * SECOND

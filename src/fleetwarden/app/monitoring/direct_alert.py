@@ -16,9 +16,9 @@ from fleetwarden.adapters.notifications.channel import is_quiet
 from fleetwarden.app.settings import Settings
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.domain.identifiers import seconds
-from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, CRITICAL, Delivery, Fields, Line, retry_after
-from fleetwarden.domain.notifications.kinds import NoticeKind
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.messages.grouping import ATTEMPTS_MAX, CRITICAL, Delivery, Fields, Line, retry_after
+from fleetwarden.domain.notices import NoticeKind
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.configuration import ConfigurationSource
 from fleetwarden.ports.notices import Channel, NotifySource
 from fleetwarden.ports.system import Clock, Notice

@@ -6,7 +6,7 @@ The probe can hang with the store, so its state is read from other threads, and 
 from threading import Lock
 
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.stores import Store
 from fleetwarden.ports.system import Clock
 

@@ -13,8 +13,8 @@ from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.domain.errors import FleetError, NotFound, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339
-from fleetwarden.domain.notifications.grouping import Delivery, Fields, Line
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.messages.grouping import Delivery, Fields, Line
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.notices import Channel, TargetCount
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.layout import message_of, signature

@@ -8,7 +8,7 @@ from fleetwarden.adapters.notifications.channel import destination
 from fleetwarden.app.config.route_check import paged_targets
 from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 from fleetwarden.domain.fleet import Fleet
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.ports.stores import Store
 
 

@@ -24,8 +24,8 @@ from fleetwarden.controllers.notifications.routing import NotificationRouter
 from fleetwarden.controllers.runtime.scheduler import Subscription
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.notifications.grouping import Delivery
-from fleetwarden.domain.notifications.parser import TARGETS_MAX
+from fleetwarden.domain.messages.grouping import Delivery
+from fleetwarden.domain.messages.parser import TARGETS_MAX
 from fleetwarden.ports.notices import Channel
 
 MESSAGES = "messages"

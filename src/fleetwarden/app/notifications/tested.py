@@ -1,6 +1,6 @@
 """Remember which targets have failed a test message, so that `status` and `doctor` can report them."""
 
-from fleetwarden.domain.notifications.parser import Target
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.ports.notices import Channel, Message
 
 

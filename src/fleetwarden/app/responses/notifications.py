@@ -3,7 +3,7 @@
 from typing import TypedDict
 
 from fleetwarden.app.responses.fields import Time
-from fleetwarden.domain.notifications.grouping import DeliveryState
+from fleetwarden.domain.messages.grouping import DeliveryState
 
 
 class SentLine(TypedDict):

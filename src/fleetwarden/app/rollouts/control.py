@@ -19,8 +19,7 @@ from fleetwarden.domain.actions import Kind, Needed, OutboxRecord
 from fleetwarden.domain.errors import Conflict, Misconfigured, NotFound, Refused
 from fleetwarden.domain.fleet import Fleet, Service
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.policy.approvers import progress, vote_problem
 from fleetwarden.domain.policy.authors import Author
 from fleetwarden.domain.policy.commands import (

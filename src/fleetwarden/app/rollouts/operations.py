@@ -18,8 +18,7 @@ from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import Fleet
 from fleetwarden.domain.identifiers import JsonValue, rfc3339, seconds, show_id
 from fleetwarden.domain.images import parse_reference
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.policy.authors import version_goal
 from fleetwarden.domain.policy.commands import (
     Command,

@@ -5,10 +5,10 @@ from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.releases.names import Names, named
-from fleetwarden.presentation import labels
-from fleetwarden.presentation.help_entries import help_commands
-from fleetwarden.presentation.labels import counted, impact_in, status_word
-from fleetwarden.presentation.times import ago, localised, shown
+from fleetwarden.wording import labels
+from fleetwarden.wording.help_entries import help_commands
+from fleetwarden.wording.labels import counted, impact_in, status_word
+from fleetwarden.wording.times import ago, localised, shown
 lazy from fleetwarden.app.responses import core
 
 Item = Mapping[str, Any]

@@ -7,7 +7,7 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.lab.backtest import Backtest
 from fleetwarden.lab.comparison import Comparison
 from fleetwarden.lab.report import lines, span_words
-from fleetwarden.presentation.times import instant_of, shown
+from fleetwarden.wording.times import instant_of, shown
 
 BARS = " ▁▂▃▄▅▆▇█"
 BARS_SHOWN = 60

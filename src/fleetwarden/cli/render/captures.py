@@ -6,8 +6,8 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.releases.names import named
-from fleetwarden.presentation.labels import setting_change, status_word
-from fleetwarden.presentation.times import localised, shown
+from fleetwarden.wording.labels import setting_change, status_word
+from fleetwarden.wording.times import localised, shown
 
 Item = Mapping[str, Any]
 

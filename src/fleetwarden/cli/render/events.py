@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.labels import TONES, act
-from fleetwarden.presentation.times import localised, shown, spelled
+from fleetwarden.wording.labels import TONES, act
+from fleetwarden.wording.times import localised, shown, spelled
 
 Item = Mapping[str, Any]
 _IDS = ("decision", "action", "approval", "failure_gap")

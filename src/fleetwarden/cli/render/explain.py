@@ -10,10 +10,10 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.identifiers import show_replica
 from fleetwarden.domain.releases.names import Names, named
-from fleetwarden.presentation.busy import work_of
-from fleetwarden.presentation.help_entries import help_commands
-from fleetwarden.presentation.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
-from fleetwarden.presentation.times import ago, localised, parsed, shown
+from fleetwarden.wording.busy import work_of
+from fleetwarden.wording.help_entries import help_commands
+from fleetwarden.wording.labels import amount, asked_for, counted, done_words, state_of, status_word, verdict_word
+from fleetwarden.wording.times import ago, localised, parsed, shown
 lazy from fleetwarden.app.responses import core
 lazy from fleetwarden.app.responses.autoscaling import Evaluation
 

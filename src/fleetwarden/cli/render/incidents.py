@@ -5,9 +5,9 @@ from datetime import datetime
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.help_entries import help_commands
-from fleetwarden.presentation.postmortem import outcome_facts
-from fleetwarden.presentation.times import ago, localised, zoned
+from fleetwarden.wording.help_entries import help_commands
+from fleetwarden.wording.postmortem import outcome_facts
+from fleetwarden.wording.times import ago, localised, zoned
 
 _TONES = {"open": "bad", "recovering": "warn", "resolved": "good"}
 Item = Mapping[str, Any]

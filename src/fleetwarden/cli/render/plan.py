@@ -5,8 +5,8 @@ from typing import Any
 
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.releases.names import short
-from fleetwarden.presentation.labels import TONES, asked_for, counted
-from fleetwarden.presentation.times import localised, parsed, shown
+from fleetwarden.wording.labels import TONES, asked_for, counted
+from fleetwarden.wording.times import localised, parsed, shown
 lazy from fleetwarden.app.responses import overrides
 
 _WOULD = {

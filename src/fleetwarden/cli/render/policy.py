@@ -5,7 +5,7 @@ from enum import Enum
 from typing import Any
 
 from fleetwarden.cli.context import Call
-from fleetwarden.presentation.labels import counted, verdict_word
+from fleetwarden.wording.labels import counted, verdict_word
 lazy from fleetwarden.app.config.policy_test import Tried
 
 _LEFT_OUT = "implied kinds, freezes, used budgets and backoff are not considered."

@@ -7,8 +7,8 @@ from fleetwarden.cli.render.captures import show_captured
 from fleetwarden.cli.render.events import show_log
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.presentation.labels import TONES, asked_for, done_words, requester, status_word, work_kind
-from fleetwarden.presentation.times import ago, localised, parsed, shown
+from fleetwarden.wording.labels import TONES, asked_for, done_words, requester, status_word, work_kind
+from fleetwarden.wording.times import ago, localised, parsed, shown
 lazy from fleetwarden.app.responses import autoscaling, core, events, notifications, overrides, rollouts
 
 Item = Mapping[str, Any]

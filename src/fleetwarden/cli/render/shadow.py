@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fleetwarden.cli.terminal import Screen
-from fleetwarden.presentation.labels import counted
-from fleetwarden.presentation.times import shown, spelled
+from fleetwarden.wording.labels import counted
+from fleetwarden.wording.times import shown, spelled
 
 Item = Mapping[str, Any]
 _HOW = "it requires mode: observe, or controller_mode: external_hpa or external_keda"

@@ -8,8 +8,8 @@ from typing import Any
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.images import abbreviated
 from fleetwarden.domain.releases.names import named, short
-from fleetwarden.presentation.busy import work_of
-from fleetwarden.presentation.labels import (
+from fleetwarden.wording.busy import work_of
+from fleetwarden.wording.labels import (
     TONES,
     acting_on,
     asked_for,
@@ -21,7 +21,7 @@ from fleetwarden.presentation.labels import (
     state_counts,
     state_of,
 )
-from fleetwarden.presentation.times import ago, localised, parsed, shown, spelled
+from fleetwarden.wording.times import ago, localised, parsed, shown, spelled
 lazy from fleetwarden.app.responses import core
 
 HEAD: tuple[str, ...] = ("SERVICE", "STATE", "READY", "VERSION", "SCALING", "LAST ACTION", "REASON")

@@ -12,8 +12,8 @@ from typing import Any
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.releases.names import short
-from fleetwarden.presentation.labels import act, acting_on, counted, running_versions, status_word
-from fleetwarden.presentation.times import localised, parsed
+from fleetwarden.wording.labels import act, acting_on, counted, running_versions, status_word
+from fleetwarden.wording.times import localised, parsed
 lazy from fleetwarden.app.responses import core
 
 Item = Mapping[str, Any]

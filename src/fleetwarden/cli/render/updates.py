@@ -9,9 +9,9 @@ from fleetwarden.cli.terminal import Screen
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.releases.names import short
 from fleetwarden.domain.sentences import listed
-from fleetwarden.presentation.help_entries import help_commands
-from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
-from fleetwarden.presentation.times import localised, shown, since
+from fleetwarden.wording.help_entries import help_commands
+from fleetwarden.wording.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, UPDATE_TONES, update_state, version_pair
+from fleetwarden.wording.times import localised, shown, since
 
 Item = Mapping[str, Any]
 ALIKE_MAX = 5  # more services with one reason share a line

@@ -23,8 +23,7 @@ from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Mode, ObservedService, Presence, Service, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, rfc3339
 from fleetwarden.domain.lifecycles import OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.policy.external import executed_externally
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.reconciliation.overrides import (

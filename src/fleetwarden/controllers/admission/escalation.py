@@ -15,8 +15,7 @@ from fleetwarden.controllers.state.config_snapshots import ConfigSnapshots
 from fleetwarden.domain.actions import ActionRequest, Evidence, Kind, Source, Verdict
 from fleetwarden.domain.events.model import StoredEvent
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.stores import Tx
 

@@ -40,8 +40,7 @@ from fleetwarden.domain.errors import OutboxConflict
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, Micros, canonical_json, digest
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of, approval_notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of, approval_notice
 from fleetwarden.domain.policy import engine as policies
 from fleetwarden.domain.policy.approvers import Approvers, describe_needed, needed_for
 from fleetwarden.domain.policy.budgets import ACCOUNT, CHARGED

@@ -14,7 +14,7 @@ from fleetwarden.controllers.admission.context import PolicyContext
 from fleetwarden.controllers.admission.drift import drift_reason
 from fleetwarden.controllers.state.capacity import unit_refusal
 from fleetwarden.controllers.state.intent_approvals import evidence_gone
-from fleetwarden.controllers.state.remedies import remedy_obstacle
+from fleetwarden.controllers.state.playbook_effects import remedy_obstacle
 from fleetwarden.controllers.state.snapshots import removed_snapshot
 from fleetwarden.controllers.state.update_holds import objection_to
 from fleetwarden.controllers.state.work_waits import work_block

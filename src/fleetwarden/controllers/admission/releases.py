@@ -26,14 +26,13 @@ from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.images import same_tag, unpinned, with_image_id
 from fleetwarden.domain.lifecycles import ApprovalState, Phase
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.releases.application_release import key_of
 from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, History, Origin, Release
 from fleetwarden.domain.releases.progression import Running
+from fleetwarden.domain.releases.ranking import has_returned, undoes_own_change
 from fleetwarden.domain.releases.retrials import shares_failure
 from fleetwarden.domain.releases.rollback import as_observed
-from fleetwarden.domain.releases.standing import has_returned, undoes_own_change
 from fleetwarden.domain.rollouts.steps import is_rolling
 from fleetwarden.domain.updates.model import UpdateState
 from fleetwarden.domain.watches.serving import awaits_port

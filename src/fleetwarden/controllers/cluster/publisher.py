@@ -16,8 +16,8 @@ from fleetwarden.controllers.state.hosts import publish_profile
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.hosts import HostProfile
 from fleetwarden.domain.identifiers import digest
-from fleetwarden.domain.redaction import redact
 from fleetwarden.domain.registry.catalog import key_of
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.domain.sentences import clipped
 from fleetwarden.ports.stores import Store, Tx
 

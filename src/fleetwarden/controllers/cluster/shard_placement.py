@@ -20,8 +20,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.contract.lifecycle import OutcomeEvidence, OutcomeStatus
 from fleetwarden.domain.contract.records import Cadence
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.ports.stores import Store, Tx
 
 CADENCE = Cadence.SHARD_PLACEMENT.value

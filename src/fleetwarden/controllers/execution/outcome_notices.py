@@ -7,8 +7,7 @@ from fleetwarden.domain.actions import OutboxRecord, Outcome
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.lifecycles import OutboxState
 from fleetwarden.domain.next_steps import Verb
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.versions import BACKUP_LATER, SIDE_EFFECT, SUPERSEDED, UNRESTORED, UNSAVED, failed_by
 from fleetwarden.domain.rollouts.report import failure_cause, failure_report, success_report

@@ -31,7 +31,7 @@ from fleetwarden.controllers.state.capacity import competes
 from fleetwarden.controllers.state.intent_chain import report_inconsistency
 from fleetwarden.controllers.state.intents import end_blocked
 from fleetwarden.controllers.state.overrides import may_pin, pin_override
-from fleetwarden.controllers.state.remedies import begin_remedy
+from fleetwarden.controllers.state.playbook_effects import begin_remedy
 from fleetwarden.controllers.state.rollback_queue import retry_follow_up
 from fleetwarden.controllers.state.versions import restorable
 from fleetwarden.controllers.state.work_waits import report_cut, waiting_since
@@ -49,8 +49,7 @@ from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Fleet, ObservedService, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of, approval_ended_notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of, approval_ended_notice
 from fleetwarden.domain.reconciliation.planner import with_evidence
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.rollback import Target, stable

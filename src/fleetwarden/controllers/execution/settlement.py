@@ -24,8 +24,7 @@ from fleetwarden.domain.errors import NotCalled
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import JsonValue
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of
 from fleetwarden.domain.releases.revisions import releases_edit
 from fleetwarden.domain.releases.versions import (
     ABORTED,

@@ -26,8 +26,7 @@ from fleetwarden.domain.blocks import Block
 from fleetwarden.domain.errors import Conflict, FleetError, NotFound, Refused
 from fleetwarden.domain.identifiers import rfc3339, show_id
 from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of
 from fleetwarden.domain.policy.engine import Ruling
 from fleetwarden.domain.policy.external import (
     CADENCE,

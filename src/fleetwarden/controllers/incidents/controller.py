@@ -19,8 +19,7 @@ from fleetwarden.domain.incidents.evidence import cause_and_output
 from fleetwarden.domain.incidents.grouping import Group, grouped
 from fleetwarden.domain.incidents.model import Incident
 from fleetwarden.domain.next_steps import APPROVALS
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.names import named
 from fleetwarden.ports.stores import Store, Tx

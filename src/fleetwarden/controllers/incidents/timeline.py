@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, OutboxRecord
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Entry, Incident
-from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.incidents.phrases import action_phrase
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, ApprovalState
 from fleetwarden.domain.reasons import Reason, untyped
 from fleetwarden.domain.rollouts.report import failure_report

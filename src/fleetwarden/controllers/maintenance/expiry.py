@@ -12,8 +12,7 @@ from fleetwarden.domain.actions import ActionApproval, LeaseFence
 from fleetwarden.domain.errors import Conflict
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notices import Notice, NoticeCode, act_of, approval_notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind, act_of, approval_notice
 from fleetwarden.domain.policy import freezes
 from fleetwarden.domain.policy.approvers import progress_of
 from fleetwarden.ports.configuration import ConfigurationSource

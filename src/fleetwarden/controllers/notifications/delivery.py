@@ -15,9 +15,9 @@ from fleetwarden.controllers.notifications.outdated import still_true
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.errors import Conflict, FleetError, Throttled
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.notifications.backoff import TargetBackoff
-from fleetwarden.domain.notifications.grouping import ATTEMPTS_MAX, Delivery, DeliveryState, retry_after
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.messages.backoff import TargetBackoff
+from fleetwarden.domain.messages.grouping import ATTEMPTS_MAX, Delivery, DeliveryState, retry_after
+from fleetwarden.domain.secrets.redaction import redact
 from fleetwarden.ports.notices import Channel, MessageRejected, NotifySource
 from fleetwarden.ports.stores import Store, Tx
 from fleetwarden.wording.layout import message_of

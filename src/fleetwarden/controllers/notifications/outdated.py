@@ -6,8 +6,8 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.situation import is_repair
 from fleetwarden.domain.lifecycles import ApprovalState
-from fleetwarden.domain.notifications.grouping import Delivery
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.messages.grouping import Delivery
+from fleetwarden.domain.notices import NoticeKind
 from fleetwarden.ports.stores import Tx
 
 

@@ -18,9 +18,9 @@ from fleetwarden.domain.identifiers import parse_id
 from fleetwarden.domain.incidents.model import Fault, Incident
 from fleetwarden.domain.lifecycles import FaultState, Phase
 from fleetwarden.domain.messages.model import IncidentFacts
+from fleetwarden.domain.messages.parser import Target
 from fleetwarden.domain.next_steps import Verb
 from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.parser import Target
 from fleetwarden.domain.reconciliation.overrides import ForeignState
 from fleetwarden.domain.releases.history import FailureCause, History, Release
 from fleetwarden.domain.releases.names import Names, names_among, names_of

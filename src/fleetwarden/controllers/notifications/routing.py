@@ -15,10 +15,10 @@ from fleetwarden.controllers.notifications.writing import written
 from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.messages.agenda import Agenda
+from fleetwarden.domain.messages.grouping import CRITICAL, WINDOW, fold
 from fleetwarden.domain.messages.model import Message, Recipient
 from fleetwarden.domain.messages.plan import plan
 from fleetwarden.domain.notices import notice_from
-from fleetwarden.domain.notifications.grouping import CRITICAL, WINDOW, fold
 from fleetwarden.ports.notices import NotifySource
 from fleetwarden.ports.stores import JournalEntry, Store, Tx
 

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.records import StoredRecords
 from fleetwarden.domain.fleet import Service
+from fleetwarden.domain.messages.grouping import Fields, RoutedNotice
 from fleetwarden.domain.messages.model import (
     ApprovalAsked,
     IncidentEnded,
@@ -13,13 +14,11 @@ from fleetwarden.domain.messages.model import (
     Report,
     Story,
 )
-from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.grouping import Fields, RoutedNotice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.names import Names, named
 from fleetwarden.wording import stories
-from fleetwarden.wording.sentences import Speaker, summary_of
+from fleetwarden.wording.speaker import Speaker, summary_of
 from fleetwarden.wording.stories import Text
 
 FIELD_CHARACTERS_MAX = 2000

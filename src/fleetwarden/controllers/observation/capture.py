@@ -14,7 +14,7 @@ from fleetwarden.domain.actions import Kind, OutboxRecord
 from fleetwarden.domain.errors import FleetError, Refused, Retryable
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import SECOND, JsonValue, Micros, plain
-from fleetwarden.domain.redaction import harmless_words, redact, redacted_tail
+from fleetwarden.domain.secrets.redaction import harmless_words, redact, redacted_tail
 from fleetwarden.ports.evidence import EvidenceSource, InstanceEvidence
 from fleetwarden.ports.stores import Store, Tx
 

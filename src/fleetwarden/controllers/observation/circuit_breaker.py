@@ -15,8 +15,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.fleet import Fleet, FleetIndex, Service
 from fleetwarden.domain.identifiers import JsonValue, Micros
 from fleetwarden.domain.lifecycles import OPEN_RECORDS, OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.policy.circuit_breaker import (
     FLEET,
     Breaker,

@@ -2,7 +2,7 @@
 
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.state.alerts import firing_with, why_not_resolved
-from fleetwarden.controllers.state.remedies import is_overtaken
+from fleetwarden.controllers.state.playbook_effects import is_overtaken
 from fleetwarden.domain.actions import ActionApproval, OutboxRecord
 from fleetwarden.domain.events.model import UNHEARD, StoredEvent
 from fleetwarden.domain.identifiers import SECOND, Micros

@@ -18,7 +18,7 @@ from fleetwarden.controllers.observation.capture import CaptureCollector
 from fleetwarden.controllers.observation.collector import ObservationCollector
 from fleetwarden.controllers.playbooks.approvals import action_of_approval, end_without_alert
 from fleetwarden.controllers.playbooks.notices import AlertNotices, approval_key
-from fleetwarden.controllers.playbooks.remedies import RemedyRequests, already_remedied, not_possible
+from fleetwarden.controllers.playbooks.requests import RemedyRequests, already_remedied, not_possible
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.reconciler.backoff import ProposalFilter
 from fleetwarden.controllers.reconciler.controller import request_for
@@ -48,7 +48,7 @@ from fleetwarden.domain.playbooks.remedies import Remedy, with_remedy
 from fleetwarden.domain.reconciliation.dependencies import dependencies_of
 from fleetwarden.domain.reconciliation.planner import NoAction, PlannedAction, converge, facts, identity
 from fleetwarden.domain.releases.history import Origin
-from fleetwarden.domain.releases.standing import has_returned
+from fleetwarden.domain.releases.ranking import has_returned
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.ports.configuration import Configuration, ConfigurationSource
 from fleetwarden.ports.stores import Page, Store, Tx

@@ -14,8 +14,7 @@ from fleetwarden.domain.contract.lifecycle import IntentOperation
 from fleetwarden.domain.fleet import ObservedService
 from fleetwarden.domain.identifiers import JsonValue, Micros, rfc3339
 from fleetwarden.domain.lifecycles import IntentState
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.sharding import covered_by
 from fleetwarden.ports.intents import Convergence, IntentRow
 from fleetwarden.ports.stores import Store, Tx

@@ -12,8 +12,7 @@ import structlog
 from fleetwarden.domain.errors import Conflict, Fenced, FleetError, StoreUnavailable
 from fleetwarden.domain.identifiers import SECOND, JsonValue
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.ports.stores import Store, Tx, WorkItem
 
 log = structlog.get_logger(__name__)

@@ -2,8 +2,7 @@
 
 from fleetwarden.domain.events.model import DISMISSED, Phase, StoredEvent
 from fleetwarden.domain.identifiers import rfc3339
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.ports.stores import Page, Tx
 
 READ_MAX = 200

@@ -8,8 +8,7 @@ from fleetwarden.controllers.state.escalations import escalate_service
 from fleetwarden.domain.actions import OutboxRecord, Outcome, Source
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.incidents.situation import REPEATED_FAILURE
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.reconciliation.backoff import ESCALATE_AT, PAUSE_MAX_S, SPAN, streak_of
 from fleetwarden.domain.releases.versions import (
     BACKUP_FAILED,

@@ -24,8 +24,7 @@ from fleetwarden.domain.contract.lifecycle import (
 )
 from fleetwarden.domain.identifiers import plain, show_id
 from fleetwarden.domain.lifecycles import IntentState, OutboxState
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.records import Record
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx

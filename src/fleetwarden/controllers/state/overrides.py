@@ -19,7 +19,7 @@ from fleetwarden.domain.reconciliation.overrides import ForeignField, ForeignSta
 from fleetwarden.ports.desired import OverrideDraft
 from fleetwarden.ports.intents import IntentRow
 from fleetwarden.ports.stores import Tx
-from fleetwarden.presentation.times import spelled
+from fleetwarden.wording.times import spelled
 
 _WAITING = (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
 

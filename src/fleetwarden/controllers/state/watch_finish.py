@@ -14,11 +14,10 @@ from fleetwarden.controllers.state.failure_streaks import escalate
 from fleetwarden.controllers.state.quarantine import quarantine
 from fleetwarden.domain.actions import Kind, Outcome, Revision
 from fleetwarden.domain.identifiers import JsonValue, show_id
+from fleetwarden.domain.incidents.phrases import action_phrase
 from fleetwarden.domain.incidents.situation import RELAPSE
-from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.history import EXTERNAL, FailureCause, Origin, Release, Rollback
 from fleetwarden.domain.releases.versions import ROLLOUTS

@@ -11,8 +11,7 @@ from fleetwarden.domain.busy.readings import FACT, activity_of, cut_by
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import ObservedService, Service
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeKind
 from fleetwarden.ports.stores import Store, Tx
 
 _NEVER: Final = 2**53

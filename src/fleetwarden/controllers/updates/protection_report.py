@@ -8,8 +8,7 @@ from fleetwarden.domain.actions import LeaseFence
 from fleetwarden.domain.concerns import Concern, Found, Topic
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeKind
 from fleetwarden.domain.protection.record import Place, Protection, question
 from fleetwarden.domain.releases.history import History
 from fleetwarden.domain.updates.candidates import Follower

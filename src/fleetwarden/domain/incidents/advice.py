@@ -24,11 +24,11 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.images import abbreviated, same_tag
-from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents import suggestions
 from fleetwarden.domain.incidents.model import Fault, Handler, NextStep
+from fleetwarden.domain.incidents.phrases import action_phrase
 from fleetwarden.domain.incidents.rollout_status import RolloutState
 from fleetwarden.domain.incidents.situation import APPROVAL_CAUSES, SHOWN_MIN, Situation, failed_at
-from fleetwarden.domain.incidents.wording import action_phrase
 from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.next_steps import PROPOSALS, ROLLBACKS, Verb, command_of
 from fleetwarden.domain.reasons import Reason, sentences
@@ -59,7 +59,7 @@ def advise(fault: Fault, situation: Situation) -> Advice:
     """Return the advice of the first rule that applies, with a first step that policy allows now."""
     results = (rule(fault, situation) for rule in ADVICE)
     advice = next(each for each in results if each is not None)  # the last rule always applies
-    steps = _past_denial(advice.steps, situation.denial) or (remedies.inspect(fault.service),)
+    steps = _past_denial(advice.steps, situation.denial) or (suggestions.inspect(fault.service),)
     steps = (*steps, *_way_back(situation, steps))
     text = prose(advice.text, _data_warning(situation), _quarantine_warning(situation))
     distinct_steps = tuple(dict.fromkeys(_without_empty_logs(step, situation) for step in steps))
@@ -72,18 +72,18 @@ def _way_back(situation: Situation, steps: Sequence[NextStep]) -> list[NextStep]
     is_handled = situation.running is not None or any(each.kind == Kind.ROLLBACK for each in steps)
     if update is None or is_handled or situation.outage or situation.denial or not failed_replicas(situation.seen):
         return []
-    return [remedies.roll_back_update(situation.service.name, update.revision.version, update.at)]
+    return [suggestions.roll_back_update(situation.service.name, update.revision.version, update.at)]
 
 
 def _without_empty_logs(step: NextStep, situation: Situation) -> NextStep:
     """Replace the advice to read the logs if an orchestrator has not started the missing replicas, as under a quota."""
     seen, name = situation.seen, situation.service.name
     is_orchestrated = seen.generation is not None
-    if step != remedies.inspect(name) or not is_orchestrated or seen.ready >= seen.total:
+    if step != suggestions.inspect(name) or not is_orchestrated or seen.ready >= seen.total:
         return step
     if any(each.started_at is not None for each in seen.instances if each.status is not InstanceStatus.UP):
         return step
-    return remedies.explained(name, "Its platform has not started the missing replicas: remove the cause")
+    return suggestions.explained(name, "Its platform has not started the missing replicas: remove the cause")
 
 
 def _plane(text: str, *steps: NextStep) -> Advice:
@@ -107,7 +107,7 @@ def _observe_only(fault: Fault, situation: Situation) -> Advice | None:
         how = "simulates actions on"
     else:
         return None
-    return _person("", remedies.inspect(fault.service, f"The plane only {how} it: repair it by hand"))
+    return _person("", suggestions.inspect(fault.service, f"The plane only {how} it: repair it by hand"))
 
 
 def _missing_data(fault: Fault, situation: Situation) -> Advice | None:
@@ -115,7 +115,7 @@ def _missing_data(fault: Fault, situation: Situation) -> Advice | None:
     if not any(each.lacks_data for each in failed_replicas(situation.seen)):
         return None
     then = "promote its rollout" if situation.rollout.state is RolloutState.UNCONFIRMED else "restart it"
-    return _person("", remedies.explained(fault.service, f"Move its data folder back, and then {then}"))
+    return _person("", suggestions.explained(fault.service, f"Move its data folder back, and then {then}"))
 
 
 def _stalled_rollout(fault: Fault, situation: Situation) -> Advice | None:
@@ -124,18 +124,20 @@ def _stalled_rollout(fault: Fault, situation: Situation) -> Advice | None:
     match situation.rollout.state:
         case RolloutState.RESTORE_STALLED:
             text = prose("The restore of its data has stalled", detail)
-            return _person(text, remedies.unblock(name), remedies.restore_by_hand(name))
+            return _person(text, suggestions.unblock(name), suggestions.restore_by_hand(name))
         case RolloutState.STUCK:
             text = f"It stays stopped until it is replaced: {detail}"
-            return _person(text, remedies.unblock(name), remedies.start_anyway(name))
+            return _person(text, suggestions.unblock(name), suggestions.start_anyway(name))
         case RolloutState.RETRYING:
-            return _person(f"Its rollout retries a step that has failed: {detail}", remedies.unblock(name))
+            return _person(f"Its rollout retries a step that has failed: {detail}", suggestions.unblock(name))
         case RolloutState.UNCONFIRMED:
-            return _person(f"Its deploy waits, because {detail}", remedies.promote(name), remedies.inspect(name))
+            return _person(f"Its deploy waits, because {detail}", suggestions.promote(name), suggestions.inspect(name))
         case RolloutState.STOPPED if situation.running is None:
-            return _person(f"It is stopped for its update, and {detail}", remedies.abort(name), remedies.inspect(name))
+            return _person(
+                f"It is stopped for its update, and {detail}", suggestions.abort(name), suggestions.inspect(name)
+            )
         case RolloutState.ENDING if situation.running is None and detail:  # it waits for another member
-            return _plane(f"Its halted rollout keeps it stopped: {detail}", remedies.follow_rollout(name))
+            return _plane(f"Its halted rollout keeps it stopped: {detail}", suggestions.follow_rollout(name))
         case _:
             return None
 
@@ -144,7 +146,7 @@ def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None
     """Advise a fix or a restore if the old revision keeps failing on migrated data, which no restart can cure."""
     if not situation.is_on_migrated_data or situation.useful_approvals or not _keeps_failing(situation):
         return None
-    return _person("", remedies.fix_forward(fault.service, situation.backup_at), remedies.inspect(fault.service))
+    return _person("", suggestions.fix_forward(fault.service, situation.backup_at), suggestions.inspect(fault.service))
 
 
 def _keeps_failing(situation: Situation) -> bool:
@@ -162,10 +164,10 @@ def _partial_rollback(fault: Fault, situation: Situation) -> Advice | None:
     text = f"It was rolled back in part: {situation.unrestored}"
     if leaves_volume(situation.service, situation.seen):
         check = replace(
-            remedies.restore_rest(fault.service), label="Check or restore its data, and then close this incident"
+            suggestions.restore_rest(fault.service), label="Check or restore its data, and then close this incident"
         )
-        return _person(text, check, remedies.inspect(fault.service))
-    return _person(text, remedies.restore_rest(fault.service), remedies.inspect(fault.service))
+        return _person(text, check, suggestions.inspect(fault.service))
+    return _person(text, suggestions.restore_rest(fault.service), suggestions.inspect(fault.service))
 
 
 def _outside_cause(fault: Fault, situation: Situation) -> Advice | None:
@@ -173,7 +175,7 @@ def _outside_cause(fault: Fault, situation: Situation) -> Advice | None:
     if not (situation.is_idle and situation.release_behind(fault) is not None and situation.outside_cause):
         return None
     text = f"No new replica has become ready, and {situation.outside_cause}"
-    return _person(text, remedies.restart(fault.service, "", "Once that is corrected, restart it"))
+    return _person(text, suggestions.restart(fault.service, "", "Once that is corrected, restart it"))
 
 
 def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
@@ -182,19 +184,19 @@ def _runs_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None:
     if release is None or not (situation.is_idle and situation.is_on_migrated_data):
         return None
     deploy_id = show_id("X", release.action_seq) if release.action_seq else ""
-    steps = [remedies.try_it(name, deploy_id, situation.backup_at), remedies.confirm(name)]
+    steps = [suggestions.try_it(name, deploy_id, situation.backup_at), suggestions.confirm(name)]
     has_quarantine = bool(situation.service.aside)
     if has_quarantine and not release.is_rollback:
-        steps.append(remedies.clear_quarantine(name, release.revision.version))
+        steps.append(suggestions.clear_quarantine(name, release.revision.version))
     caution = "Its health check may pass although it does not work" if situation.seen.ready else ""
-    return _person(caution, *steps, remedies.inspect(name))
+    return _person(caution, *steps, suggestions.inspect(name))
 
 
 def _split_application(fault: Fault, situation: Situation) -> Advice | None:
     """Advise releasing a fix if the services of an application are left on different releases."""
     if not (situation.is_idle and situation.split) or has_failed(situation.seen):
         return None
-    return _person("The services of its application run different versions", *remedies.reunite(fault.service))
+    return _person("The services of its application run different versions", *suggestions.reunite(fault.service))
 
 
 def _rollback_by_platform(fault: Fault, situation: Situation) -> Advice | None:
@@ -206,7 +208,7 @@ def _rollback_by_platform(fault: Fault, situation: Situation) -> Advice | None:
     if not (situation.is_idle and situation.awaits_restored_revision):
         return None
     text = f"It is being rolled back to {abbreviated(rollback.revision.version)}"
-    return _plane(text, remedies.follow_rollback(fault.service))
+    return _plane(text, suggestions.follow_rollback(fault.service))
 
 
 def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
@@ -214,7 +216,7 @@ def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
     disconnected = any(each.disconnected for each in failed_replicas(situation.seen))
     if not disconnected or situation.unresolved_release is not None:
         return None
-    return _person("", remedies.explained(fault.service, "Reconnect its network"))
+    return _person("", suggestions.explained(fault.service, "Reconnect its network"))
 
 
 def _stopped_answering(fault: Fault, situation: Situation) -> Advice | None:
@@ -222,9 +224,9 @@ def _stopped_answering(fault: Fault, situation: Situation) -> Advice | None:
     if not (situation.unanswered and situation.is_idle) or situation.unresolved_release is not None:
         return None
     replica = situation.unanswered[0] if situation.seen.ready else ""
-    restart = remedies.restart(fault.service, replica, "Restart it")
+    restart = suggestions.restart(fault.service, replica, "Restart it")
     return _person(
-        "It has no health check, so it is not restarted automatically", restart, remedies.inspect(fault.service)
+        "It has no health check, so it is not restarted automatically", restart, suggestions.inspect(fault.service)
     )
 
 
@@ -232,14 +234,14 @@ def _lost_node(fault: Fault, situation: Situation) -> Advice | None:
     """Advise checking a node that is not ready. The advice on a failed release takes precedence."""
     if not is_failing_with_node(situation.seen) or situation.unresolved_release is not None:
         return None
-    return _person("", remedies.explained(fault.service, "Check its node"))
+    return _person("", suggestions.explained(fault.service, "Check its node"))
 
 
 def _shared_approval(fault: Fault, situation: Situation) -> Advice | None:
     """Offer the pending approval of another service's rollback, which rolls back this service's whole application."""
     if situation.shared is None or not situation.is_idle:
         return None
-    return _person("", remedies.approve(situation.shared, ""), remedies.inspect(fault.service))
+    return _person("", suggestions.approve(situation.shared, ""), suggestions.inspect(fault.service))
 
 
 def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
@@ -262,11 +264,11 @@ def _risky_rollback(fault: Fault, situation: Situation) -> Advice | None:
         each.request.evidence.facts.get(DATABASE_UNAVAILABLE) for each in situation.useful_approvals
     )
     if database_was_down:
-        first = remedies.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
+        first = suggestions.inspect(name, "It is kept if it recovers and passes a watch. Read its logs")
         text = "Its output shows a database outage, and the earlier revision may not fit its data"
         return _person(prose(text, f"to go back anyway, grant {situation.useful_approvals[0].id}"), first, *steps)
     if _is_on_probation(situation):
-        first = remedies.inspect(name, "It is kept if it passes another watch. Read its logs")
+        first = suggestions.inspect(name, "It is kept if it passes another watch. Read its logs")
         state = "serves" if situation.seen.ready else "is starting"
         text = f"It {state} again after one crash, and the earlier revision may not work with its data"
         return _person(text, first, *steps)
@@ -294,11 +296,11 @@ def _second_rollback(situation: Situation, steps: tuple[NextStep, ...]) -> Advic
     """
     name, rollback, target = situation.service.name, situation.rollback, target_of(situation.remedy)
     if rollback is not None and rollback.failure is not None:
-        return _person("Its last rollback has failed", remedies.inspect(name), *steps[1:])
+        return _person("Its last rollback has failed", suggestions.inspect(name), *steps[1:])
     if target is not None:
         first = replace(steps[0], command=command_of(Verb.ROLL_BACK_TO, name, ref=str(target.params["version"])))
     else:
-        first = remedies.inspect(name)
+        first = suggestions.inspect(name)
     return _person("It has been rolled back once", first, *steps[1:])
 
 
@@ -318,7 +320,7 @@ def _ending_rollout(fault: Fault, situation: Situation) -> Advice | None:
     if situation.useful_approvals:
         return None
     text = f"The {action_phrase(running.kind, running.params)} has halted, and is ending"
-    return _plane(text, remedies.follow_rollout(fault.service))
+    return _plane(text, suggestions.follow_rollout(fault.service))
 
 
 def _left_alone(fault: Fault, situation: Situation) -> Advice | None:
@@ -331,9 +333,9 @@ def _left_alone(fault: Fault, situation: Situation) -> Advice | None:
     name, seen = fault.service, situation.seen
     for replica in seen.instances:
         if replica.inactive is Inactive.UNEXPLAINED_EXIT:
-            restart = remedies.restart(name, _to_restart(seen, [replica]), "If it should run, restart it")
+            restart = suggestions.restart(name, _to_restart(seen, [replica]), "If it should run, restart it")
             text = "Nothing shows why it exited, so it may have been stopped on purpose"
-            return _person(text, restart, remedies.inspect(name))
+            return _person(text, restart, suggestions.inspect(name))
     for replica in seen.instances:
         if replica.protected:  # only a person may interrupt its start
             advice = _protected_start(fault, situation, replica)
@@ -351,18 +353,18 @@ def _protected_start(fault: Fault, situation: Situation, replica: ObservedInstan
     name, release = fault.service, situation.unresolved_release
     has_just_started = situation.now - (replica.starting_since or 0) < STUCK_MIN
     if situation.is_running(Kind.DEPLOY):
-        step = remedies.abort(name)
+        step = suggestions.abort(name)
     elif situation.watched is not None or (release is not None and release.undecided):
-        step = remedies.roll_back_if_stuck(name)
+        step = suggestions.roll_back_if_stuck(name)
     elif situation.running is not None or release is not None or replica.incurable:
         return None
     elif has_just_started and not replica.recovering:
         return _starting_again(fault, situation)
     else:
-        step = remedies.restart(name, _to_restart(situation.seen, [replica]), "If it is stuck, restart it")
+        step = suggestions.restart(name, _to_restart(situation.seen, [replica]), "If it is stuck, restart it")
     state = "is" if replica.recovering else "has not been seen ready since its last start, and may be migrating or"
     text = f"{_revision_of(replica, situation)} {state} recovering data, so it is left running"
-    return _person(text, step, remedies.inspect(name))
+    return _person(text, step, suggestions.inspect(name))
 
 
 def _revision_of(replica: ObservedInstance, situation: Situation) -> str:
@@ -389,8 +391,8 @@ def _running_action(fault: Fault, situation: Situation) -> Advice | None:
     keeps_data = not (running.application or versions.SNAPSHOT in running.params)
     data_may_not_fit = keeps_data and APPROVAL in running.evidence.facts  # the fact that makes a rollback risky
     if running.is_manual and data_may_not_fit:
-        return _plane(text, remedies.abort_rollback(name), remedies.follow_rollback(name))
-    return _plane(text, remedies.follow_rollback(name))
+        return _plane(text, suggestions.abort_rollback(name), suggestions.follow_rollback(name))
+    return _plane(text, suggestions.follow_rollback(name))
 
 
 def _open_alert(fault: Fault, situation: Situation) -> Advice | None:
@@ -402,13 +404,13 @@ def _open_alert(fault: Fault, situation: Situation) -> Advice | None:
     if not is_healthy(situation.seen):
         return None
     if alert is not None and not alert.firing:
-        return _person("Nothing shows whether it serves", remedies.dismiss_alerts(name), remedies.inspect(name))
+        return _person("Nothing shows whether it serves", suggestions.dismiss_alerts(name), suggestions.inspect(name))
     if situation.has_returned and situation.latest is not None:
         label = f"Revert it in the source that {situation.latest.tool or 'the other tool'} applies"
-        return _person("", remedies.explained(name, label), remedies.roll_back(name, ""))
+        return _person("", suggestions.explained(name, label), suggestions.roll_back(name, ""))
     is_watched = situation.latest is not None and situation.latest.phase is Phase.WATCHING
     text = "The incident ends when that alert resolves"
-    return _plane(text, remedies.inspect(name)) if is_watched else _person(text, remedies.inspect(name))
+    return _plane(text, suggestions.inspect(name)) if is_watched else _person(text, suggestions.inspect(name))
 
 
 def _awaited_verdict(_: Fault, situation: Situation) -> Advice | None:
@@ -453,9 +455,9 @@ def _starting_again(fault: Fault, situation: Situation) -> Advice:
     if release is not None and _is_fault_of_release(fault, situation):
         if release.undone and release.action_seq:
             # The deploy has removed the failed replicas and their logs, so only its record shows the reason.
-            return _plane(returning, remedies.read_outcome(fault.service, show_id("X", release.action_seq)))
+            return _plane(returning, suggestions.read_outcome(fault.service, show_id("X", release.action_seq)))
         if situation.awaits_restored_revision:
-            return _plane(returning, remedies.follow_rollback(fault.service))
+            return _plane(returning, suggestions.follow_rollback(fault.service))
     text = "It is still starting" if situation.first_start else "It is starting again"
     return Advice(handler=Handler.PLANE, text=text, steps=(), only_starts=True)
 
@@ -494,23 +496,23 @@ def _repair_steps(situation: Situation) -> list[NextStep]:
     steps = _approval_step(situation)
     if situation.watched is not None:
         if situation.outage:  # a dependency is down, so the release may not be at fault
-            steps.append(remedies.inspect(name))
-        steps.append(remedies.roll_back(name, ""))
+            steps.append(suggestions.inspect(name))
+        steps.append(suggestions.roll_back(name, ""))
     if _backs_off(situation):
-        steps.append(remedies.inspect(name))
+        steps.append(suggestions.inspect(name))
     if _is_rollback_late(situation):
-        steps.append(remedies.roll_back(name, ""))
+        steps.append(suggestions.roll_back(name, ""))
     if _has_no_rollback_ahead(situation):
         steps = [*_way_out(situation), *steps]
     steps = _around_block(steps, situation)
     if release is not None and situation.service.quarantine_of(release.revision):
-        steps.append(remedies.clear_quarantine(name, release.revision.version))
+        steps.append(suggestions.clear_quarantine(name, release.revision.version))
     return steps
 
 
 def _approval_step(situation: Situation) -> list[NextStep]:
     """Return the step that grants the most useful pending approval, if there is one."""
-    return [remedies.approve(each, _current_version(situation)) for each in situation.useful_approvals[:1]]
+    return [suggestions.approve(each, _current_version(situation)) for each in situation.useful_approvals[:1]]
 
 
 def _current_version(situation: Situation) -> str:
@@ -556,18 +558,18 @@ def _way_out(situation: Situation) -> list[NextStep]:
     name = service.name
     updated_in_set = service.follow is not None and bool(service.follow.set)  # together with other images
     if seen.job and updated_in_set:
-        return [remedies.inspect(name)]  # no rollback: the job's earlier image belongs to another release of the set
+        return [suggestions.inspect(name)]  # no rollback: the job's earlier image belongs to another release of the set
     target = target_of(remedy)
     if target is not None:
-        return [remedies.roll_back(name, target.name, _current_version(situation))]
+        return [suggestions.roll_back(name, target.name, _current_version(situation))]
     if isinstance(remedy, Escalate) and remedy.unrestorable:
-        return [remedies.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
+        return [suggestions.inspect(name, f"It cannot be rolled back: {clipped(remedy.reason, TEXT_MAX)}")]
     lacks_good_version = remedy is None or isinstance(remedy, Escalate)
     if seen.presence is Presence.STOPPED_BY_OTHER or not lacks_good_version:
         return []
     if seen.snapshots or service.rollout.declared_paths:
-        return [remedies.restore_snapshot(name)]
-    fix = remedies.inspect(name, "There is no good version to roll back to: deploy a fix")
+        return [suggestions.restore_snapshot(name)]
+    fix = suggestions.inspect(name, "There is no good version to roll back to: deploy a fix")
     return [*_failed_rollback_step(situation), fix]
 
 
@@ -576,7 +578,7 @@ def _failed_rollback_step(situation: Situation) -> list[NextStep]:
     rollback = situation.rollback
     if rollback is None or not (rollback.failure and rollback.partial and rollback.action_seq):
         return []
-    outcome = remedies.read_outcome(situation.service.name, show_id("X", rollback.action_seq))
+    outcome = suggestions.read_outcome(situation.service.name, show_id("X", rollback.action_seq))
     return [replace(outcome, label="Its rollback has failed too. Read why")]
 
 
@@ -590,9 +592,9 @@ def _around_block(steps: list[NextStep], situation: Situation) -> list[NextStep]
         return steps
     container_is_gone = seen.ephemeral and not seen.uid  # as after a crash under `docker run --rm`
     if container_is_gone:
-        step = remedies.explained(seen.name, "Its container and logs are gone: run it again")
+        step = suggestions.explained(seen.name, "Its container and logs are gone: run it again")
     else:
-        step = remedies.for_block(block, _to_restart(seen, failed_replicas(seen)))
+        step = suggestions.for_block(block, _to_restart(seen, failed_replicas(seen)))
     return [step, *steps] if block.info.postpones else [*steps, step]
 
 
@@ -615,10 +617,10 @@ def _past_denial(steps: tuple[NextStep, ...], denial: Block | None) -> tuple[Nex
         return steps
     first = steps[0]
     if denial.cause is not Cause.RATE:
-        return (remedies.for_block(denial, ""), *steps)
+        return (suggestions.for_block(denial, ""), *steps)
     if first.kind != denial.kind:  # the spent budget is for another kind of action
         return steps
-    break_glass = remedies.for_block(denial, first.ref)
+    break_glass = suggestions.for_block(denial, first.ref)
     return (replace(break_glass, label=first.label), *steps[1:])
 
 

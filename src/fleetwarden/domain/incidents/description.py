@@ -15,7 +15,7 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.failures import as_observed
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, InvalidEntry, ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.images import abbreviated, with_image_id
-from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents import suggestions
 from fleetwarden.domain.incidents.advice import (
     STUCK_MIN,
     TEXT_MAX,
@@ -63,7 +63,7 @@ def describe_invalid(fault: Fault, entry: InvalidEntry) -> Fault:
     """Return the fault with the text for an invalid entry in the registry."""
     title = f"{fault.service} has an invalid entry, so it is neither observed nor repaired"
     fault = replace(fault, cause=_reported(entry.problem))
-    return _titled(fault, title, remedies.correct_entry(fault.service))
+    return _titled(fault, title, suggestions.correct_entry(fault.service))
 
 
 def describe_undeclared(fault: Fault) -> Fault:
@@ -124,7 +124,7 @@ def _unobserved(fault: Fault, situation: Situation) -> Fault:
     return _titled(
         replace(fault, cause=_reported(cause)),
         f"{service.name} cannot be observed, so it is not repaired",
-        remedies.for_block(replace(block, cause=Cause.UNOBSERVED), ""),
+        suggestions.for_block(replace(block, cause=Cause.UNOBSERVED), ""),
     )
 
 
@@ -307,7 +307,7 @@ def _recovered(fault: Fault, situation: Situation) -> Fault:
         title = f"{name} is up, {_count(fault)}, but its last action failed"
     else:
         title = f"{name} has recovered, {_count(fault)}"
-    return _titled(fault, title, remedies.inspect(name)) if action_failed else _titled(fault, title)
+    return _titled(fault, title, suggestions.inspect(name)) if action_failed else _titled(fault, title)
 
 
 def _still_healthy(fault: Fault, situation: Situation) -> Fault:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Fault, Handler, Incident, IncidentKind
-from fleetwarden.domain.incidents.remedies import decision_key
+from fleetwarden.domain.incidents.suggestions import decision_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.policy.circuit_breaker import FLEET, Breaker, group_scope
 from fleetwarden.domain.records import Record

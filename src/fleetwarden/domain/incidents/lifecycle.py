@@ -7,7 +7,7 @@ from fleetwarden.domain.incidents import summary
 from fleetwarden.domain.incidents.grouping import Group, roots
 from fleetwarden.domain.incidents.model import Affected, Entry, Fault, Incident, IncidentKind
 from fleetwarden.domain.incidents.notifying import CRITICAL
-from fleetwarden.domain.incidents.remedies import decision_key, news_key
+from fleetwarden.domain.incidents.suggestions import decision_key, news_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.next_steps import APPROVALS
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.grouping import Group, roots
 from fleetwarden.domain.incidents.model import Fault, Handler, Incident, Reason, ReleaseState
-from fleetwarden.domain.incidents.remedies import DOES_NOT_FIT, MAY_NOT_FIT, news_key
+from fleetwarden.domain.incidents.suggestions import DOES_NOT_FIT, MAY_NOT_FIT, news_key
 from fleetwarden.domain.lifecycles import FaultState
 from fleetwarden.domain.next_steps import APPROVALS, ROLLBACKS, Verb
 from fleetwarden.domain.records import Record

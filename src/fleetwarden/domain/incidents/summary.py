@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from fleetwarden.domain.failures import Failing
-from fleetwarden.domain.incidents import remedies
+from fleetwarden.domain.incidents import suggestions
 from fleetwarden.domain.incidents.grouping import Group, roots
 from fleetwarden.domain.incidents.model import Fault, Handler, Incident, IncidentKind, NextStep
 from fleetwarden.domain.incidents.notifying import new_outages, unannounced
@@ -22,7 +22,7 @@ FEW_RECORDED_MAX = 250  # half of the services that an incident can list
 def summarized(incident: Incident, group: Group) -> Incident:
     """Return the incident with its title, progress, obstacle and next steps."""
     # The root causes that still fail. Those that await a person's decision come first.
-    failing_roots = sorted(roots(group.failing), key=lambda fault: not remedies.decision_key(fault.steps))
+    failing_roots = sorted(roots(group.failing), key=lambda fault: not suggestions.decision_key(fault.steps))
     steps = _steps(group, failing_roots)
     if group.storms:
         breaker = next(iter(group.storms.values()))
@@ -153,7 +153,7 @@ def _obstacle(failing_roots: Sequence[Fault]) -> str:
     if not failing_roots:
         return ""
     first = failing_roots[0]
-    if len(failing_roots) == 1 or remedies.decision_key(first.steps):
+    if len(failing_roots) == 1 or suggestions.decision_key(first.steps):
         return first.blocked_by
     return ""
 
@@ -166,7 +166,7 @@ def _steps(group: Group, failing_roots: Sequence[Fault]) -> tuple[NextStep, ...]
     """
     if group.storms:
         firsts = [step for step in _first_steps(failing_roots) if step.verb is not Verb.CLEAR_BREAKER]
-        return (remedies.clear_breaker(), *_combined(firsts))[:STEPS_MAX]
+        return (suggestions.clear_breaker(), *_combined(firsts))[:STEPS_MAX]
     if not failing_roots:  # every fault has ended, but one may have left a step, such as reading its logs
         return next((fault.steps for fault in group.faults if fault.steps), ())
     if len(failing_roots) == 1:
@@ -189,7 +189,7 @@ def _combined(steps: Sequence[NextStep]) -> tuple[NextStep, ...]:
     approvals = {step.ref for step in steps if step.verb in APPROVALS}
     if len(approvals) > 1:
         others = [step for step in steps if step.verb not in APPROVALS]
-        return (remedies.approve_all(len(approvals)), *_named(others))
+        return (suggestions.approve_all(len(approvals)), *_named(others))
     share_one_command = len(steps) > 1 and len({step.command for step in steps}) == 1
     if share_one_command and not approvals:
         return (steps[-1],)

@@ -7,8 +7,7 @@ from fleetwarden.domain.incidents.model import Incident, IncidentKind
 from fleetwarden.domain.messages.agenda import Agenda, Ending, Waiting
 from fleetwarden.domain.messages.model import IncidentGoesOn, Message, Recipient, Records, Story
 from fleetwarden.domain.next_steps import Verb
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 
 
 class Draft:

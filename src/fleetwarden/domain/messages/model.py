@@ -9,8 +9,8 @@ from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.incidents.model import Fault, Incident
 from fleetwarden.domain.messages.agenda import ReportLine
+from fleetwarden.domain.messages.parser import NotifyDocument
 from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.parser import NotifyDocument
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import Release
 from fleetwarden.domain.releases.outcome import ReleaseOutcome

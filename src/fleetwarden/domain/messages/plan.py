@@ -11,12 +11,11 @@ from msgspec.structs import replace
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.messages.agenda import Agenda
 from fleetwarden.domain.messages.draft import Draft
+from fleetwarden.domain.messages.grouping import CRITICAL
 from fleetwarden.domain.messages.model import Message, Recipient, Records
 from fleetwarden.domain.messages.review import review
 from fleetwarden.domain.messages.stories import begins_report_line, stands_alone, take
-from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.grouping import CRITICAL
-from fleetwarden.domain.notifications.kinds import ABOUT_HEALTH, NoticeKind
+from fleetwarden.domain.notices import ABOUT_HEALTH, Notice, NoticeKind
 
 PAGING = (CRITICAL, "error")
 

@@ -12,8 +12,7 @@ from fleetwarden.domain.messages.agenda import DAY, OFFERED, REPEATED_REPAIRS, E
 from fleetwarden.domain.messages.draft import Draft
 from fleetwarden.domain.messages.model import IncidentEnded, Report
 from fleetwarden.domain.next_steps import Verb, command_of
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.releases.versions import UNSAVED
 from fleetwarden.domain.updates.model import UpdateState
 

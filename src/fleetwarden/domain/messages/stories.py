@@ -17,10 +17,9 @@ from fleetwarden.domain.lifecycles import ApprovalState, OutboxState
 from fleetwarden.domain.messages import lines
 from fleetwarden.domain.messages.agenda import OFFERED, Ending
 from fleetwarden.domain.messages.draft import Draft
+from fleetwarden.domain.messages.grouping import CRITICAL
 from fleetwarden.domain.messages.model import ApprovalAsked, IncidentEnded, Message
-from fleetwarden.domain.notices import Notice, NoticeCode
-from fleetwarden.domain.notifications.grouping import CRITICAL
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeCode, NoticeKind
 from fleetwarden.domain.reasons import Untyped
 from fleetwarden.domain.reconciliation.overrides import ForeignField
 

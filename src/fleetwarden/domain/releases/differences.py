@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.redaction import MASK, harmless_words, redact_output
-from fleetwarden.domain.secret_values import argument_variables, is_secret_name
+from fleetwarden.domain.secrets.redaction import MASK, harmless_words, redact_output
+from fleetwarden.domain.secrets.values import argument_variables, is_secret_name
 from fleetwarden.domain.sentences import clipped
 
 CHARACTERS_MAX = 300  # of a value

@@ -14,8 +14,8 @@ from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases import progression, revisions, versions
 from fleetwarden.domain.releases.history import History, Origin, Release, running_revisions
+from fleetwarden.domain.releases.ranking import rank
 from fleetwarden.domain.releases.restoring import cannot_restore
-from fleetwarden.domain.releases.standing import rank
 
 SKIPPED_MAX = 5  # unfit revisions that a message names
 

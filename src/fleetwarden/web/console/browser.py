@@ -12,10 +12,10 @@ from starlette.responses import RedirectResponse, Response
 from fleetwarden.app.auth.identity import Caller, Forbidden
 from fleetwarden.app.auth.sessions import LIFETIME_S, Session
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.presentation import labels, snapshots
-from fleetwarden.presentation.help_entries import entries_for
 from fleetwarden.web.api.context import plane_of, root_of
 from fleetwarden.web.console import assets, components, formatting, log_lines, prose, records, rules, states
+from fleetwarden.wording import labels, snapshots
+from fleetwarden.wording.help_entries import entries_for
 
 
 class _Loader(jinja2.PackageLoader):

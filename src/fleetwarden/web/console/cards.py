@@ -8,12 +8,12 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.console.stories import HeldGrant
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.releases.versions import UNPROTECTED
-from fleetwarden.presentation.labels import counted, requester
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card, address
 from fleetwarden.web.console.prose import sentence
 from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Visit
+from fleetwarden.wording.labels import counted, requester
 
 Item = Mapping[str, Any]
 ALWAYS = "always"  # in the place of a vote's decision: approve, and do not ask about the same data again

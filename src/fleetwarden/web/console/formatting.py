@@ -1,4 +1,4 @@
-"""Sentences that only the console shows, built on `presentation`.  `now` is the timestamp of the response."""
+"""Sentences that only the console shows, built on `wording`.  `now` is the timestamp of the response."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -12,8 +12,9 @@ from fleetwarden.domain.images import with_image_id
 from fleetwarden.domain.releases.names import short
 from fleetwarden.domain.releases.revisions import known_from
 from fleetwarden.domain.sentences import listed
-from fleetwarden.presentation import times
-from fleetwarden.presentation.labels import (
+from fleetwarden.web.console.prose import megabytes
+from fleetwarden.wording import times
+from fleetwarden.wording.labels import (
     acting_on,
     amount,
     asked_for,
@@ -24,8 +25,7 @@ from fleetwarden.presentation.labels import (
     running_versions,
     state_counts,
 )
-from fleetwarden.presentation.times import spelled
-from fleetwarden.web.console.prose import megabytes
+from fleetwarden.wording.times import spelled
 
 Item = Mapping[str, Any]
 _VERBS: Mapping[str, Mapping[str, str]] = {

@@ -8,10 +8,10 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses import core
 from fleetwarden.domain.policy import freezes
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, act, counted
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card
 from fleetwarden.web.console.visit import Visit
+from fleetwarden.wording.labels import SETTINGS_IN_RETRY, act, counted
 
 Item = Mapping[str, Any]
 

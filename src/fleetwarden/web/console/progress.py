@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 from fleetwarden.app.console.stories import Story
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import FleetError, StoreUnavailable
-from fleetwarden.presentation.labels import requester
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import Badge, Card
 from fleetwarden.web.console.states import badge_of, outcome
 from fleetwarden.web.console.visit import Visit
+from fleetwarden.wording.labels import requester
 
 Item = Mapping[str, Any]
 LINES_SHOWN = 6

@@ -6,7 +6,7 @@ from functools import partial
 from markupsafe import Markup
 
 from fleetwarden.domain.releases.names import Names, short
-from fleetwarden.presentation import times
+from fleetwarden.wording import times
 
 RECORD_TOPICS = {
     "A": "approvals", "C": "foreign", "D": "decisions", "E": "events", "F": "freezes", "I": "intents", "N": "journal",

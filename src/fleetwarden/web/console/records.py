@@ -5,10 +5,10 @@ from typing import Any, NamedTuple
 
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.releases.history import EXTERNAL
-from fleetwarden.presentation.labels import act
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import USUAL_REASON, Badge
 from fleetwarden.web.console.states import badge_of, outcome
+from fleetwarden.wording.labels import act
 
 Item = Mapping[str, Any]
 _REPEATED = frozenset({"job_id", "short_id", "action_id", "service"})

@@ -18,11 +18,10 @@ from fleetwarden.app.auth.identity import Caller, Forbidden, Role, SignInEnded, 
 from fleetwarden.app.auth.sessions import Session
 from fleetwarden.app.responses import core
 from fleetwarden.domain.errors import Conflict, FleetError, StoreUnavailable
-from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.incidents.phrases import action_phrase
 from fleetwarden.domain.reconciliation.effect import Effect
 from fleetwarden.domain.releases.names import named
 from fleetwarden.domain.sentences import listed
-from fleetwarden.presentation.labels import counted
 from fleetwarden.web.api.auth import SECRET_LENGTH_MAX
 from fleetwarden.web.api.bodies import form_of
 from fleetwarden.web.api.context import plane_of
@@ -43,6 +42,7 @@ from fleetwarden.web.console.cards import ALWAYS
 from fleetwarden.web.console.frame import FOLLOW
 from fleetwarden.web.console.holds import scope_of
 from fleetwarden.web.console.requests import action_of, duration_of
+from fleetwarden.wording.labels import counted
 
 
 class Followed(NamedTuple):

@@ -5,11 +5,11 @@ from typing import Any, NamedTuple
 
 from fleetwarden.app.actions.budgets import Budget
 from fleetwarden.domain.actions import OBSERVING_KINDS, Kind, Tier
-from fleetwarden.presentation.labels import counted
-from fleetwarden.presentation.times import spelled
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import Badge
 from fleetwarden.web.console.records import value_text
+from fleetwarden.wording.labels import counted
+from fleetwarden.wording.times import spelled
 
 Item = Mapping[str, Any]
 _SUBJECTS: Mapping[str, str] = {

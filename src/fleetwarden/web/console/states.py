@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from fleetwarden.app.responses import core
-from fleetwarden.presentation.labels import state_of
 from fleetwarden.web.console.components import Badge
+from fleetwarden.wording.labels import state_of
 
 _BADGES = {
     "prepared": Badge("busy", "About to begin"),

@@ -9,12 +9,12 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses.incidents import IncidentStep
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.incidents.model import IncidentKind
-from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.incidents.phrases import action_phrase
 from fleetwarden.domain.next_steps import APPROVALS, DECISIONS, PROPOSALS, ROLLBACKS, Verb
-from fleetwarden.presentation.labels import act, counted, requester
 from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import USUAL_REASON, Button, Card, address, preview_button
 from fleetwarden.web.console.visit import Visit, missing_role
+from fleetwarden.wording.labels import act, counted, requester
 
 Item = Mapping[str, Any]
 REQUESTS_LISTED = 500

@@ -7,11 +7,11 @@ from starlette.responses import Response
 
 from fleetwarden.app.responses import concerns, core, incidents
 from fleetwarden.domain.incidents.model import PREFIX
-from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.web.api.auth import AnyCaller, Plane
 from fleetwarden.web.api.fields import short_id
 from fleetwarden.web.api.queries import no_query, page_from, query_parameters
 from fleetwarden.web.api.responses import answer
+from fleetwarden.wording.postmortem import markdown
 
 router = APIRouter(tags=["fleet"])
 _FILTERS, _STATES = ("target", "state"), ("open", "resolved")

@@ -13,7 +13,7 @@ from fleetwarden.app.responses.notifications import Sent
 from fleetwarden.domain.actions import ExecutionState, Verdict
 from fleetwarden.domain.events.model import Phase
 from fleetwarden.domain.lifecycles import ApprovalState, IntentState, OutboxState, WorkState
-from fleetwarden.domain.notifications.grouping import DeliveryState
+from fleetwarden.domain.messages.grouping import DeliveryState
 from fleetwarden.domain.reconciliation.overrides import ForeignState
 from fleetwarden.domain.watches.watch import WatchStatus
 from fleetwarden.web.api.auth import AnyCaller, Plane

@@ -9,7 +9,7 @@ from fleetwarden.adapters.substrates.docker.compose.compose_files import Declare
 from fleetwarden.adapters.substrates.docker.labels import PRE_UPDATE
 from fleetwarden.adapters.substrates.docker.observation.secrets import container_variables
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
-from fleetwarden.domain.redaction import redact_output
+from fleetwarden.domain.secrets.redaction import redact_output
 
 SCRIPT = "dump --auth Zq7xK9Vd2"
 

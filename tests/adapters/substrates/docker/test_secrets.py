@@ -8,7 +8,7 @@ import pytest
 from fleetwarden.adapters.substrates.docker.observation import secrets
 from fleetwarden.adapters.substrates.docker.workloads.container import WITHHELD
 from fleetwarden.controllers.observation.capture import CaptureCollector
-from fleetwarden.domain.redaction import withheld
+from fleetwarden.domain.secrets.redaction import withheld
 from tests.acceptance.cli.world import eventually
 from tests.adapters.substrates.docker.benches import DockerBench
 from tests.docker_rig import IMAGE, not_on_podman

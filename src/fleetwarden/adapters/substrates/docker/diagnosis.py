@@ -24,11 +24,11 @@ from fleetwarden.domain.availability.crash_loops import LONG_RUN
 from fleetwarden.domain.errors import FleetError, Refused
 from fleetwarden.domain.fleet import Mode, Service
 from fleetwarden.domain.images import digest_in
-from fleetwarden.domain.redaction import withheld
+from fleetwarden.domain.secrets.redaction import withheld
 from fleetwarden.domain.specs.follow import Track
 from fleetwarden.domain.updates.sets import left_behind
 from fleetwarden.ports.substrates import Advice, ApprovalAdvice, KeepAdvice
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 
 def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> list[str]:

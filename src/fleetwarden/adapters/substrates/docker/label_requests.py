@@ -4,8 +4,8 @@ from collections.abc import Collection, Mapping
 
 from fleetwarden.adapters.substrates.docker import labels
 from fleetwarden.domain.parsing.spellings import as_boolean
-from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry.labels import HEAL, UPDATE, LabelRequests, invalid_switches, is_protected
+from fleetwarden.domain.secrets.redaction import OUTPUT_LABEL
 
 WATCHTOWER = "com.centurylinklabs.watchtower."
 _AUTOHEAL, _AUTOHEAL_RESTARTS = "autoheal", "autoheal.restart.enable"

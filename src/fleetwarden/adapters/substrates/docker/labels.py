@@ -5,8 +5,8 @@ from collections.abc import Collection, Mapping
 
 from fleetwarden.adapters.substrates.docker.spec import DockerSpec
 from fleetwarden.domain.parsing.spellings import as_boolean, as_seconds, unquoted
-from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry import labels as common
+from fleetwarden.domain.secrets.redaction import OUTPUT_LABEL
 
 COMPOSE = "com.docker.compose."
 NUMBER = f"{COMPOSE}container-number"

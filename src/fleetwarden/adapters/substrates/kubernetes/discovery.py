@@ -22,8 +22,8 @@ from fleetwarden.adapters.substrates.kubernetes.spec import OBJECT_NAME
 from fleetwarden.domain.errors import Misconfigured, NotFound, Refused
 from fleetwarden.domain.identifiers import digest, name_problem
 from fleetwarden.domain.parsing.spellings import as_boolean, as_list
-from fleetwarden.domain.redaction import OUTPUT_LABEL
 from fleetwarden.domain.registry.labels import PROTECTED, LabelRequests, invalid_switches, settings_among
+from fleetwarden.domain.secrets.redaction import OUTPUT_LABEL
 from fleetwarden.ports.substrates import Discovery
 
 ALL, ANNOTATED = "*", "fleetwarden/*"  # selectors beside those of Kubernetes; the second needs a setting of ours

@@ -17,7 +17,7 @@ from fleetwarden.adapters.substrates.log_streams import timed_lines
 from fleetwarden.domain.errors import FleetError
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.identifiers import rfc3339
-from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
+from fleetwarden.domain.secrets.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence, LogQuery, RawLog
 
 PODS_MAX = 10

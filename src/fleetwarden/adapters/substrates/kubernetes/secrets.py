@@ -11,8 +11,8 @@ from fleetwarden.adapters.substrates.kubernetes.api import Api
 from fleetwarden.adapters.substrates.kubernetes.objects import PODS, Pod
 from fleetwarden.domain.errors import FleetError, NotFound
 from fleetwarden.domain.parsing.spellings import as_boolean
-from fleetwarden.domain.redaction import OUTPUT_LABEL, withheld
-from fleetwarden.domain.secret_values import FILES_MAX, argument_variables, file_variables
+from fleetwarden.domain.secrets.redaction import OUTPUT_LABEL, withheld
+from fleetwarden.domain.secrets.values import FILES_MAX, argument_variables, file_variables
 
 WITHHELD = withheld("set rbac.readSecrets")
 

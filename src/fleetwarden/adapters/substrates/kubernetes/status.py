@@ -25,8 +25,8 @@ from fleetwarden.domain.fleet import (
     ServiceStatus,
 )
 from fleetwarden.domain.identifiers import SECOND, Micros
-from fleetwarden.domain.redaction import harmless_words, redact
 from fleetwarden.domain.releases.versions import DATA_STAYS
+from fleetwarden.domain.secrets.redaction import harmless_words, redact
 
 NEVER_READY: Micros = 600 * SECOND  # the default progress deadline
 _STARTING = ("", "ContainerCreating", "PodInitializing")

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from fleetwarden.adapters.substrates.kubernetes.api import Api, decode
 from fleetwarden.adapters.substrates.kubernetes.objects import Fields, Pod
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.domain.redaction import MASK, harmless_words, redact_output
+from fleetwarden.domain.secrets.redaction import MASK, harmless_words, redact_output
 from fleetwarden.domain.sentences import clipped
 
 QUOTED_MAX = 5

@@ -17,7 +17,7 @@ from fleetwarden.adapters.substrates.process.logs import Logs
 from fleetwarden.adapters.substrates.process.secrets import ProcessSecrets
 from fleetwarden.adapters.substrates.process.supervisor import Supervisor
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import redacted_tail, unmasked_tail
+from fleetwarden.domain.secrets.redaction import redacted_tail, unmasked_tail
 from fleetwarden.ports.evidence import LOG_BYTES_MAX, READ_BYTES_MAX, InstanceEvidence, LogQuery, RawLog
 
 _BLOCK_BYTES = 1 << 16

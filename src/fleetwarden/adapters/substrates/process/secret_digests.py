@@ -16,7 +16,7 @@ import msgspec
 import structlog
 
 from fleetwarden._fsync import atomic_write
-from fleetwarden.domain.secret_search import exact_forms
+from fleetwarden.domain.secrets.search import exact_forms
 
 log = structlog.get_logger(__name__)
 EARLIER_MAX = 2048  # digests of one service, besides those of its last start

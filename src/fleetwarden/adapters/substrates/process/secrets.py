@@ -13,7 +13,7 @@ from fleetwarden.adapters.substrates.process.secret_digests import SecretDigests
 from fleetwarden.adapters.substrates.process.slots import LaunchSpec
 from fleetwarden.adapters.substrates.process.spawning import SpawnOrder
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.secret_values import (
+from fleetwarden.domain.secrets.values import (
     FILE_BYTES_MAX,
     argument_variables,
     file_variables,

@@ -11,7 +11,7 @@ import typer
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden._secret_files import read_secret
 lazy from fleetwarden.app.auth.identity import local_admin
 lazy from fleetwarden.app.offline import Offline

@@ -14,7 +14,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, Refused
-from fleetwarden.presentation.times import ago, parsed, shown
+from fleetwarden.wording.times import ago, parsed, shown
 lazy from fleetwarden.app.storage.data_dir import keep_token, kept_token, token_file, write_secret
 lazy from fleetwarden.cli.backend import opened
 

@@ -8,7 +8,7 @@ import typer
 from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden.app.config.check import check_playbooks
 
 playbooks = group("playbooks", "list", "List and validate alert playbooks.")

@@ -6,7 +6,7 @@ from pathlib import Path
 import typer
 
 from fleetwarden.cli.context import Call, unconnected
-from fleetwarden.presentation.times import spelled
+from fleetwarden.wording.times import spelled
 lazy from fleetwarden.lab.walkthrough import Step, walk
 
 

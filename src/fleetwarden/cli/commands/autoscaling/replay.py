@@ -13,7 +13,7 @@ from fleetwarden.cli.context import Call
 from fleetwarden.cli.options import Duration
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.identifiers import SECOND, Micros, instant
-from fleetwarden.presentation.times import parsed
+from fleetwarden.wording.times import parsed
 lazy from fleetwarden.app.storage.data_dir import system_clock
 lazy from fleetwarden.domain.signals.model import Aggregation
 lazy from fleetwarden.domain.signals.parser import SignalsDocument

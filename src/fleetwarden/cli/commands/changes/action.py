@@ -14,7 +14,7 @@ import typer
 from fleetwarden.cli.client import PlaneClient, quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation.labels import asked_for, status_word
+from fleetwarden.wording.labels import asked_for, status_word
 lazy from fleetwarden.app.storage.data_dir import system_clock
 lazy from fleetwarden.domain.releases.names import short
 

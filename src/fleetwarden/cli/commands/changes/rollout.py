@@ -10,10 +10,10 @@ import typer
 from fleetwarden.cli.client import quoted
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration
-from fleetwarden.presentation.times import shown
+from fleetwarden.wording.times import shown
 lazy from fleetwarden.app.storage.data_dir import system_clock
 lazy from fleetwarden.domain.releases.names import short
-lazy from fleetwarden.presentation.help_entries import help_commands
+lazy from fleetwarden.wording.help_entries import help_commands
 
 rollout = typer.Typer(
     name="rollout", help="Follow, pause, promote or abort a rollout.", no_args_is_help=True, rich_markup_mode=None

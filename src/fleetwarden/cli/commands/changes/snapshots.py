@@ -14,7 +14,7 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import FleetError, Misconfigured, NotFound
 from fleetwarden.domain.images import with_image_id
-from fleetwarden.presentation.snapshots import (
+from fleetwarden.wording.snapshots import (
     in_units,
     left_out_of,
     next_update_of,

@@ -10,7 +10,7 @@ from fleetwarden.cli.options import CursorOption, LimitOption, SinceOption, grou
 lazy from fleetwarden.app.storage.data_dir import system_clock
 lazy from fleetwarden.cli.render.incidents import show_incident, show_incidents
 lazy from fleetwarden.cli.terminal import clean
-lazy from fleetwarden.presentation import postmortem
+lazy from fleetwarden.wording import postmortem
 
 incidents = group("incidents", "list", "List incidents, or show one with its next step and timeline.")
 

@@ -12,8 +12,8 @@ from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import Duration, group
 from fleetwarden.domain.errors import Misconfigured, StoreUnavailable
 from fleetwarden.domain.policy.freezes import same_scope
-from fleetwarden.presentation.labels import asked_for, freeze_words
-from fleetwarden.presentation.times import shown
+from fleetwarden.wording.labels import asked_for, freeze_words
+from fleetwarden.wording.times import shown
 
 freeze = group("freeze", "status", "Block or resume actions.")
 

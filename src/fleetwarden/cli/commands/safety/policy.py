@@ -11,7 +11,7 @@ from fleetwarden.cli.commands.safety.policy_suggest import suggest
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden.app.config.check import PolicyFindings, check_policy
 
 policy = typer.Typer(

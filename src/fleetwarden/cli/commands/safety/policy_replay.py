@@ -12,7 +12,7 @@ from fleetwarden.app.cursors import cursor_at
 from fleetwarden.cli.backend import Backend
 from fleetwarden.cli.context import Call
 from fleetwarden.domain.identifiers import parse_id
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden.app.config.policy_test import policy_in, policy_of
 lazy from fleetwarden.domain.policy.replay import Replay, change_of
 lazy from fleetwarden.domain.policy.strictness import Loosening, loosenings

@@ -7,8 +7,8 @@ import typer
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation.labels import asked_for, status_word
-from fleetwarden.presentation.times import ago, localised, parsed, shown
+from fleetwarden.wording.labels import asked_for, status_word
+from fleetwarden.wording.times import ago, localised, parsed, shown
 
 OUTCOMES = ("succeeded", "failed")
 recover = group("recover", "list", "Settle actions with an unknown outcome.")

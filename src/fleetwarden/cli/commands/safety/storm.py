@@ -7,7 +7,7 @@ import typer
 
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.options import group
-from fleetwarden.presentation.times import shown
+from fleetwarden.wording.times import shown
 
 storm = group("storm", "status", "Show or close the circuit breaker for mass failures.")
 

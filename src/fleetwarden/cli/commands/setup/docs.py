@@ -7,7 +7,7 @@ import typer
 
 import fleetwarden
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.presentation import help_entries
+from fleetwarden.wording import help_entries
 
 
 def docs(

@@ -8,7 +8,7 @@ import typer
 
 from fleetwarden.cli.context import Call, connected, unconnected
 from fleetwarden.domain.errors import FleetError
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden.app.diagnostics.checks import plain
 lazy from fleetwarden.app.diagnostics.doctor import examine_files, examine_here
 

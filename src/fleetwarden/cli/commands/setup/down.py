@@ -18,8 +18,8 @@ from fleetwarden._pidfd import pidfd_open, pidfd_send_signal
 from fleetwarden.cli.client import PlaneClient, Unreachable
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.domain.errors import FleetError, Retryable
-from fleetwarden.presentation.labels import counted
-from fleetwarden.presentation.times import localised
+from fleetwarden.wording.labels import counted
+from fleetwarden.wording.times import localised
 lazy from fleetwarden.app.auth.identity import local_admin
 lazy from fleetwarden.app.bootstrap import Plane
 lazy from fleetwarden.app.logs import start_logging, stop_logging

@@ -9,7 +9,7 @@ import typer
 
 from fleetwarden.cli.context import Call, unconnected
 from fleetwarden.domain.errors import FleetError, Misconfigured
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden.app.uninstall import Leftover, retire_host, stopped_installation
 
 

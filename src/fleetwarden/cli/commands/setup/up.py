@@ -23,7 +23,7 @@ from fleetwarden.cli.commands.setup import from_labels
 from fleetwarden.cli.context import Call, connected
 from fleetwarden.cli.invocation import from_here
 from fleetwarden.domain.errors import FleetError, Misconfigured
-from fleetwarden.presentation.labels import counted
+from fleetwarden.wording.labels import counted
 lazy from fleetwarden.app.auth.identity import Unauthenticated, local_admin, new_secret
 lazy from fleetwarden.app.auth.initial_token import first_admin_token
 lazy from fleetwarden.app.bootstrap import Plane

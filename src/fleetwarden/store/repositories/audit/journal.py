@@ -5,8 +5,7 @@ from collections.abc import Mapping, Sequence
 import sqlalchemy as sa
 
 from fleetwarden.domain.identifiers import JsonValue
-from fleetwarden.domain.notices import Notice
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import Notice, NoticeKind
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.ports.stores import FeedMark, JournalEntry, Page
 from fleetwarden.store import schema
@@ -15,7 +14,7 @@ from fleetwarden.store.sql import columns, feed
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Listing, Row, Statement, param, write
-from fleetwarden.wording.sentences import say, sentence_of, summary_of
+from fleetwarden.wording.speaker import say, sentence_of, summary_of
 
 _J = schema.journal
 _GIVEN = [column.name for column in _J.c if column.name not in ("seq", "xact")]

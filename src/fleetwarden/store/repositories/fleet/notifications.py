@@ -11,7 +11,7 @@ import sqlalchemy as sa
 
 from fleetwarden.domain.errors import Conflict, NotFound
 from fleetwarden.domain.identifiers import Micros, show_id
-from fleetwarden.domain.notifications.grouping import DELIVERY, OPEN_MESSAGES, Delivery, DeliveryState, Fields, Line
+from fleetwarden.domain.messages.grouping import DELIVERY, OPEN_MESSAGES, Delivery, DeliveryState, Fields, Line
 from fleetwarden.ports.notices import BlockedRow, TargetCount
 from fleetwarden.ports.stores import Page
 from fleetwarden.store import schema

@@ -19,7 +19,7 @@ from fleetwarden.store.sql import columns
 from fleetwarden.store.sql.columns import document, prose, text
 from fleetwarden.store.sql.session import Session
 from fleetwarden.store.sql.statements import Insertion, Listing, Row, Statement, each_of, param, write
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 _W = schema.deploy_watches
 _RUNS = _W.c.status == sa.literal_column("'running'")

@@ -9,12 +9,12 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.identifiers import Micros, instant
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.postmortem import outcome_facts
 from fleetwarden.web.console import cards, formatting, progress, records
 from fleetwarden.web.console.components import Choice
 from fleetwarden.web.console.pages.heading import heading
 from fleetwarden.web.console.prose import RECORD_TOPICS
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.postmortem import outcome_facts
 
 KINDS = (
     Choice("", "Everything"),

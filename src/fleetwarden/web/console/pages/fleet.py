@@ -6,13 +6,13 @@ from typing import Any, NamedTuple
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.app.responses import core
 from fleetwarden.domain.releases.names import short
-from fleetwarden.presentation.labels import counted
 from fleetwarden.web.console import formatting
 from fleetwarden.web.console.components import Badge, Button
 from fleetwarden.web.console.inbox import Inbox
 from fleetwarden.web.console.pages.heading import actions_of
 from fleetwarden.web.console.states import condition
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.labels import counted
 
 SERVICES_SHOWN = 50
 CARDS_SHOWN = 4

@@ -3,10 +3,10 @@
 from fleetwarden.app.responses import core
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.fleet import Mode
-from fleetwarden.presentation.labels import state_of
 from fleetwarden.web.console.components import Button, address, preview_button
 from fleetwarden.web.console.states import condition
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.labels import state_of
 
 
 def may_act(visit: Visit, service: core.Service) -> bool:

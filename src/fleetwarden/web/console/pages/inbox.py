@@ -9,12 +9,12 @@ from fastapi import Response
 from fleetwarden.domain.errors import Misconfigured, NotFound
 from fleetwarden.domain.next_steps import APPROVALS
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.postmortem import markdown, outcome_facts
 from fleetwarden.web.console import cards, formatting, progress
 from fleetwarden.web.console.frame import attachment
 from fleetwarden.web.console.inbox import Inbox, outages_first
 from fleetwarden.web.console.steps import Steps
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.postmortem import markdown, outcome_facts
 
 SHOWN = 25
 MERGES_MAX = 10

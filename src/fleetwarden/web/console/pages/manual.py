@@ -7,8 +7,8 @@ from markdown_it import MarkdownIt
 from markupsafe import Markup
 
 from fleetwarden.domain.errors import NotFound
-from fleetwarden.presentation.help_entries import entries
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.help_entries import entries
 
 _LINK = re.compile(r"\[([^]]+)\]\(([^)#]+)[^)]*\)")
 

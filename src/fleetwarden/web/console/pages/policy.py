@@ -9,7 +9,6 @@ from fleetwarden.domain.actions import Kind, Source
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.globs import Glob
-from fleetwarden.presentation.labels import act
 from fleetwarden.web.console import formatting, holds
 from fleetwarden.web.console.components import Badge, Card, Choice, preview_button
 from fleetwarden.web.console.pages.heading import heading
@@ -17,6 +16,7 @@ from fleetwarden.web.console.requests import DURATIONS
 from fleetwarden.web.console.rules import budget_in_words, budgets_left, defaults_in_words, rule_in_words
 from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Values, Visit, missing_role
+from fleetwarden.wording.labels import act
 
 Item = Mapping[str, Any]
 RULES_SHOWN = 100

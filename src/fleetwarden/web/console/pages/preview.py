@@ -13,7 +13,6 @@ from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.images import digest_in
 from fleetwarden.domain.reconciliation import effect
 from fleetwarden.domain.releases.names import short
-from fleetwarden.presentation.labels import act
 from fleetwarden.web.api.errors import status_of
 from fleetwarden.web.console import formatting, holds
 from fleetwarden.web.console.browser import describe_error
@@ -21,6 +20,7 @@ from fleetwarden.web.console.components import USUAL_REASON, Badge, Choice
 from fleetwarden.web.console.requests import DURATIONS, Action, action_of
 from fleetwarden.web.console.states import badge_of
 from fleetwarden.web.console.visit import Values, Visit, missing_role
+from fleetwarden.wording.labels import act
 
 Item = Mapping[str, Any]
 _CARRIED = ("kind", "target", "replica", "update", "snapshot", "definition", "incident", "break_glass")

@@ -11,8 +11,6 @@ from fleetwarden.domain.actions import Kind, Revision
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.releases.names import short
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.busy import work_of
-from fleetwarden.presentation.labels import act, state_of
 from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import Button, Card, preview_button
 from fleetwarden.web.console.inbox import Inbox
@@ -20,6 +18,8 @@ from fleetwarden.web.console.pages import copies, updates
 from fleetwarden.web.console.pages.heading import heading, may_act
 from fleetwarden.web.console.steps import Steps, rollout_button
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.busy import work_of
+from fleetwarden.wording.labels import act, state_of
 
 Item = Mapping[str, Any]
 CARDS_SHOWN = 10

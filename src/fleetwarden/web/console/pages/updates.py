@@ -16,11 +16,11 @@ from fleetwarden.domain.updates.changes import Result, available_change
 from fleetwarden.domain.updates.holds import HoldCause
 from fleetwarden.domain.updates.model import Update, UpdateState
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, counted
 from fleetwarden.web.console import cards, formatting, holds
 from fleetwarden.web.console.components import Badge, Button, Card, preview_button
 from fleetwarden.web.console.steps import rollout_button
 from fleetwarden.web.console.visit import Values, Visit
+from fleetwarden.wording.labels import SETTINGS_IN_RETRY, UPDATE_OUTCOMES, counted
 from fleetwarden.wording.outcomes import who_did_what
 
 Item = Mapping[str, Any]

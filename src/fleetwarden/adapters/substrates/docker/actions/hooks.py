@@ -8,8 +8,8 @@ from fleetwarden.adapters.substrates.docker.actions.operation import Operation
 from fleetwarden.adapters.substrates.docker.compose.compose_files import Declared, Hook
 from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.domain.errors import Refused
-from fleetwarden.domain.redaction import redact_error
 from fleetwarden.domain.releases.versions import BACKUP_FAILED
+from fleetwarden.domain.secrets.redaction import redact_error
 
 HOOK_S = 120.0  # for the hooks of one kind; a container that fails its health check gets its stop timeout
 POLL_S = 0.1

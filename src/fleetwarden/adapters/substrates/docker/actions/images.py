@@ -18,7 +18,7 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.failures import Halted
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.images import digest_in, image_in, parse_reference
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 _PLATFORM = ("os", "architecture", "variant")
 

@@ -30,7 +30,7 @@ from fleetwarden.adapters.substrates.docker.client.connection import resolve
 from fleetwarden.adapters.substrates.docker.client.own_container import own_container_id
 from fleetwarden.adapters.substrates.docker.spec import LOCAL
 from fleetwarden.domain.errors import Misconfigured, Retryable
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 lazy from fleetwarden.adapters.substrates.docker.client.direct import DirectClient
 lazy from fleetwarden.adapters.substrates.docker.client.ssh import SshClient
 

@@ -16,10 +16,10 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 from fleetwarden.adapters.substrates.docker.workloads.replicas import Replica
 from fleetwarden.domain.errors import NotCalled, Refused
 from fleetwarden.domain.fleet import Service
-from fleetwarden.domain.redaction import redact_error
 from fleetwarden.domain.releases.versions import BACKUP_FAILED
 from fleetwarden.domain.rollout_state import Rollout
 from fleetwarden.domain.rollouts.backup import EXECS, WITHOUT_BACKUP, Backup, BackupState
+from fleetwarden.domain.secrets.redaction import redact_error
 from fleetwarden.domain.specs.rollout import BEFORE_S_MAX, Before
 
 WATCHTOWER_MINUTES = 1  # the default of its timeout label, where 0 means no limit

@@ -21,10 +21,10 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.protection.names import is_log_or_cache
 from fleetwarden.domain.protection.record import COMPANION_PREFIX, Cause, Protection
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import redact
 from fleetwarden.domain.rollout_state import Failed
 from fleetwarden.domain.rollouts.jobs import JobState
 from fleetwarden.domain.rollouts.snapshots import Run
+from fleetwarden.domain.secrets.redaction import redact
 
 IsMember = Callable[[Container], bool]  # whether a container stops with the service
 ROOT = "/fleetwarden"

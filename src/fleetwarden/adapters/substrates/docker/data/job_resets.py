@@ -15,7 +15,7 @@ from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.failures import Note
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.images import parse_reference, same_repository, same_tag, unpinned
-from fleetwarden.wording.sentences import say
+from fleetwarden.wording.speaker import say
 
 
 def move_tag(operation: Operation, image: Image) -> None:

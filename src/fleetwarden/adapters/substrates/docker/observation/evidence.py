@@ -19,7 +19,7 @@ from fleetwarden.adapters.substrates.docker.workloads.swarm import container_of,
 from fleetwarden.adapters.substrates.log_streams import timed_lines
 from fleetwarden.domain.fleet import InstanceStatus
 from fleetwarden.domain.identifiers import SECOND, Micros, instant
-from fleetwarden.domain.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
+from fleetwarden.domain.secrets.redaction import harmless_words, redacted_tail, unmasked_tail, withheld
 from fleetwarden.domain.wall_time import to_wall
 from fleetwarden.ports.evidence import READ_BYTES_MAX, InstanceEvidence
 

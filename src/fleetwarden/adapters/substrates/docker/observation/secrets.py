@@ -34,8 +34,8 @@ from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read
 from fleetwarden.adapters.substrates.docker.workloads.folder_reader import creatable_folders, may_copy_out
 from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.parsing.spellings import as_boolean
-from fleetwarden.domain.redaction import OUTPUT_LABEL
-from fleetwarden.domain.secret_values import (
+from fleetwarden.domain.secrets.redaction import OUTPUT_LABEL
+from fleetwarden.domain.secrets.values import (
     FILE_BYTES_MAX,
     FILES_MAX,
     argument_variables,

@@ -6,7 +6,7 @@ import tarfile
 from contextlib import suppress
 
 from fleetwarden.adapters.substrates.docker.workloads.folder_listing import read_here, small_files_here
-from fleetwarden.domain.secret_values import FILE_BYTES_MAX
+from fleetwarden.domain.secrets.values import FILE_BYTES_MAX
 
 FOLDER_BYTES_MAX = 256 * 1024
 FOLDER_FILES_MAX, DEPTH_MAX = 32, 3

@@ -21,7 +21,7 @@ from fleetwarden.domain.busy.choice import FINISH_S
 from fleetwarden.domain.fleet import Inactive, InstanceStatus, ObservedService
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.records import Record
-from fleetwarden.domain.redaction import harmless_words, redact_error, redact_output, withheld
+from fleetwarden.domain.secrets.redaction import harmless_words, redact_error, redact_output, withheld
 from fleetwarden.domain.wall_time import from_wall
 
 STOP_TIMEOUT_S = 10  # the engine's default

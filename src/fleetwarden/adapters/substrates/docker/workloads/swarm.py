@@ -35,7 +35,7 @@ from fleetwarden.domain.fleet import (
 )
 from fleetwarden.domain.identifiers import Micros, digest
 from fleetwarden.domain.images import abbreviated
-from fleetwarden.domain.redaction import redact
+from fleetwarden.domain.secrets.redaction import redact
 
 FAILED = ("failed", "rejected")
 PERIOD_MIN_S = 60

@@ -13,9 +13,9 @@ from fleetwarden.domain.fleet import ObservedService, ServiceStatus
 from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.incidents.notifying import REMIND_AFTER
 from fleetwarden.ports.stores import Page
-from fleetwarden.presentation.postmortem import markdown
 from fleetwarden.testing import FakeSubstrate
 from fleetwarden.testing.substrate import Delivery
+from fleetwarden.wording.postmortem import markdown
 from tests.app.site import PASSES, Site
 
 pytestmark = pytest.mark.slow

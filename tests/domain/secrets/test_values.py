@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 import pytest
 
-from fleetwarden.domain.redaction import redact_output
-from fleetwarden.domain.secret_values import argument_variables, file_variables, files_named_in, settings_variables
+from fleetwarden.domain.secrets.redaction import redact_output
+from fleetwarden.domain.secrets.values import argument_variables, file_variables, files_named_in, settings_variables
 from fleetwarden.wording.earlier_texts import masked as masked_in_sentence
 
 ORDINARY = [

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from fleetwarden.app.auth.identity import Forbidden
 from fleetwarden.domain.errors import Refused
 from fleetwarden.domain.updates.sets import Target, lagging
-from tests.app.test_updates import ADMIN, LIMITS, fleet  # noqa: F401 (a fixture)
+from tests.controllers.updates.test_updates import ADMIN, LIMITS, fleet  # noqa: F401 (a fixture)
 
 
 @pytest.fixture

@@ -8,13 +8,12 @@ import re
 from collections.abc import Collection, Mapping
 
 from fleetwarden.domain.globs import Glob
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import SEVERITIES, NoticeKind
 from fleetwarden.domain.parsing.nodes import Findings, Node
 from fleetwarden.domain.parsing.spellings import as_time_of_day
 from fleetwarden.domain.parsing.values import close, described, is_version_1, quoted, text, word
 from fleetwarden.domain.records import Record
 
-SEVERITIES = ("critical", "error", "warning", "info")
 KINDS = tuple(kind.value for kind in NoticeKind)
 TARGETS_MAX, ROUTES_MAX = 64, 256
 _SWITCHES = ("output", "quiet", "repeats")  # of a target; the files of earlier releases have `repeats`

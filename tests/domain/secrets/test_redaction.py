@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fleetwarden.domain.redaction import MASK, redact
+from fleetwarden.domain.secrets.redaction import MASK, redact
 
 SECRET = "s3cr3t-Value_42"
 

@@ -13,7 +13,7 @@ import msgspec
 
 from fleetwarden.domain.identifiers import SECOND, Micros, show_id
 from fleetwarden.domain.lifecycles import Lifecycle
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.notices import NoticeKind
 from fleetwarden.domain.records import Record
 
 CRITICAL: Final = "critical"

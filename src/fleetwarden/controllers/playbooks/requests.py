@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from fleetwarden.controllers.playbooks.runs import POLL_S, PlaybookRun, StepOutcome, Wait
 from fleetwarden.controllers.reconciler.controller import request_for
 from fleetwarden.controllers.state.alerts import firing_before, still_fires
-from fleetwarden.controllers.state.remedies import count_obstacle
+from fleetwarden.controllers.state.playbook_effects import count_obstacle
 from fleetwarden.controllers.state.symptoms import began_at
 from fleetwarden.controllers.watches.rollback import RollbackFollowUp, data_caveat
 from fleetwarden.domain.actions import ActionRequest, Kind, Source

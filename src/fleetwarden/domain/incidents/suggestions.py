@@ -9,7 +9,7 @@ from fleetwarden.domain.blocks import Block, Cause
 from fleetwarden.domain.identifiers import Micros, rfc3339
 from fleetwarden.domain.images import abbreviated, with_image_id
 from fleetwarden.domain.incidents.model import NextStep
-from fleetwarden.domain.incidents.wording import action_phrase
+from fleetwarden.domain.incidents.phrases import action_phrase
 from fleetwarden.domain.next_steps import DECISIONS, ROLLBACKS, Verb, command_of
 
 MAY_NOT_FIT, DOES_NOT_FIT = "migrated", "unfit"  # the refs of the advice for an old revision on migrated data

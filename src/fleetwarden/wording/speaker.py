@@ -11,9 +11,9 @@ from fleetwarden.domain.messages.agenda import local_time
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.reasons import Reason, Untyped
 from fleetwarden.domain.sentences import capitalised, listed, prose, sentence
-from fleetwarden.presentation.times import spelled
 from fleetwarden.wording.catalogue import CATALOGUE
 from fleetwarden.wording.entries import Entry
+from fleetwarden.wording.times import spelled
 
 FIELD = re.compile(r"\{(\w+)(?::(\w+))?\}")
 _PART = re.compile(r"\[([^]]*)\]|([^[]+)")  # optional, or not

@@ -7,7 +7,7 @@ import pytest
 from fleetwarden.adapters.files.reloading import NotifyFile
 from fleetwarden.adapters.files.yaml_tree import parse
 from fleetwarden.domain.errors import Misconfigured
-from fleetwarden.domain.notifications.parser import NotifyDocument, Route, Target, read_notify_file
+from fleetwarden.domain.messages.parser import NotifyDocument, Route, Target, read_notify_file
 
 GOOD = """\
 version: 1

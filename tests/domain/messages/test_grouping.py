@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from fleetwarden.domain.identifiers import SECOND
-from fleetwarden.domain.notifications.grouping import (
+from fleetwarden.domain.messages.grouping import (
     LINES_MAX,
     PER_WINDOW_MAX,
     WINDOW,

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from fleetwarden.domain.identifiers import Micros
-from fleetwarden.domain.notifications.grouping import Delivery, retry_after
-from fleetwarden.domain.notifications.kinds import NoticeKind
+from fleetwarden.domain.messages.grouping import Delivery, retry_after
+from fleetwarden.domain.notices import NoticeKind
 
 _FREE_FAILURES: Final = 2  # first attempts that may fail in a row before the next one waits
 

@@ -8,9 +8,9 @@ text. Masking is irreversible. It must never fail or lengthen a line needlessly.
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from fleetwarden.domain.secret_search import SecretSearch
-from fleetwarden.domain.secret_values import SECRET_WORD, argument_variables, secret_values
-from fleetwarden.domain.word_shapes import mask_by_shape
+from fleetwarden.domain.secrets.search import SecretSearch
+from fleetwarden.domain.secrets.values import SECRET_WORD, argument_variables, secret_values
+from fleetwarden.domain.secrets.word_shapes import mask_by_shape
 
 MASK = "***"
 OUTPUT_LABEL = "fleetwarden.output"  # "true" shows the output of a workload whose secrets cannot be read

@@ -1,1 +1,0 @@
-"""Notification kinds, grouping and backoff, and the notify.yml parser."""
