@@ -9,6 +9,7 @@ from tests.histories.guarantees.test_effects import SHARED, WEB, pending
 from tests.histories.guarantees.test_presentation import released, until
 
 pytestmark = pytest.mark.slow
+ALONE = replace(SHARED, shapes=(WEB,))
 WITH_DEPENDANT = replace(SHARED, shapes=(WEB, replace(SHARED.shape("queue"), needs="web")))
 
 
@@ -58,3 +59,12 @@ def test_a_persons_own_restore_of_an_application_opens_no_incident():
         assert [[run.build.number for run in world.runs(name)] for name in ("web", "queue")] == [[1], [1]]
         assert world.get("/incidents")["items"] == []
         assert [each["text"] for _, each in world.messages if "halted" in each["text"]] == []
+
+
+def test_a_rollback_that_fails_is_reported_as_such_and_its_update_stays():
+    with released(ALONE, "good", schema=1) as (world, user):
+        until(world, lambda: world.get("/watches?state=success")["items"])
+        assert world.command("rollback", "web", "--keep-data", "--reason", "a test")[0] == 0
+        until(world, lambda: [each for _, each in world.phone if "the rollback to 1.0 failed" in each.title])
+        shown = user.open("/updates")
+        assert ("Rollback failed" in shown, "olled back" in shown + world.command("updates")[1]) == (True, False), shown

@@ -27,11 +27,11 @@ pytestmark = pytest.mark.slow
 
 
 @contextmanager
-def released(story, behaviour, kind="release"):
+def released(story, behaviour, kind="release", schema=0):
     with SimulatedWorld(story) as world:
         user = User(world.start().plane)
         user.shows(user.http.post("/login", data={"token": os.environ["FLEET_TOKEN"]}))
-        world.begin(Event(0, kind, "web"), Build(2, behaviour))
+        world.begin(Event(0, kind, "web"), Build(2, behaviour, schema))
         yield world, user
 
 

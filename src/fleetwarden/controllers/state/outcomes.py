@@ -86,7 +86,8 @@ def people_of(tx: Tx, history: History, release: Release) -> People:
     """Return who has made a release, and who has taken any member of its application back."""
     action = record_of(tx, release)
     deployed_by = action.request.requested_by if action is not None and action.request.is_manual else ""
-    found = (record_of(tx, each) for part in _parts(tx, history, release).values() for each in _rollbacks(*part))
+    tried = (each for part in _parts(tx, history, release).values() for each in _rollbacks(*part))
+    found = (record_of(tx, each) for each in tried if not each.is_failed_rollback)
     rollbacks = [each for each in found if each is not None]
     approvers: list[str] = []
     for seq in filter(None, (each.approval_seq for each in rollbacks)):

@@ -185,7 +185,8 @@ def _routine(draft: Draft, action: OutboxRecord) -> None:
 def _is_failure_left_to_incident(draft: Draft, action: OutboxRecord) -> bool:
     """Whether an incident tells of a failed action, or will if the failure lasts."""
     request = action.request
-    if not _gets_incidents(draft, request.target):
+    is_rollback_by_hand = request.kind == Kind.ROLLBACK and request.is_manual  # no incident has that as its cause
+    if is_rollback_by_hand or not _gets_incidents(draft, request.target):
         return False
     if is_repair(request) and not request.is_remedy:  # it is tried again
         return True

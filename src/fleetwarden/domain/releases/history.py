@@ -187,6 +187,11 @@ class Release(Record, omit_defaults=True):
         return self.data is not DataState.IN_USE
 
     @property
+    def is_failed_rollback(self) -> bool:
+        """Whether this rollback has halted, and has left the release that it was to take back in place."""
+        return self.is_rollback and self.partial and not self.runs
+
+    @property
     def is_copied(self) -> bool:
         """Whether a snapshot has all the data that the release may have changed."""
         return bool(self.stopped_at) and not self.gaps

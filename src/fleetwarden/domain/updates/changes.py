@@ -102,7 +102,8 @@ def result_of(history: History, release: Release) -> Result:
         return Result.REPLACED
     if result is Result.WENT_BACK and history.is_undone(release):
         return Result.UNDONE
-    taken_back = any(later.is_rollback and each is release for later, each in pairwise(history.effective))
+    lasting = (each for each in history.effective if each is release or not each.is_failed_rollback)
+    taken_back = any(later.is_rollback and each is release for later, each in pairwise(lasting))
     return Result.ROLLED_BACK if taken_back and result in (Result.UPDATED, Result.ALERTING) else result
 
 

@@ -214,12 +214,15 @@ def _past(visit: Visit, members: Sequence[FleetRelease]) -> Past:
     release = next((each for each in members if UPDATE_OUTCOMES[each.result][1] == "bad"), release)
     label, tone = UPDATE_OUTCOMES[release.result]
     badge = Badge(tone or "quiet", label.capitalize())
-    if release.result in _UNDONE:
+    has_failed_rollback = release.is_rollback and release.result in (Result.UNDONE, Result.WENT_BACK)
+    if has_failed_rollback:
+        badge = Badge("bad", "Rollback failed")
+    elif release.result in _UNDONE:
         badge = Badge("warn", badge.label, "undo-2")
     elif release.result is Result.UPDATED and release.is_rollback:
         badge = Badge("quiet", "Rolled back", "undo-2")
     name, others = _name_of(visit, [each.service for each in members])
-    if release.result is Result.UPDATED:  # the label names what that person did
+    if release.result is Result.UPDATED or has_failed_rollback:  # the label names what that person did
         people = release.people.deployed_by and f"by {release.people.deployed_by}"
     else:
         people = who_did_what(release.people)
