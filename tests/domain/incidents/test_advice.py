@@ -101,6 +101,13 @@ ROWS = [
     ),
     ("fails_on_migrated_data", case(CRASHED, **MIGRATED), "person", "", "updates"),
     (
+        "fails_on_kept_data",
+        case(CRASHED, latest=rolled_back(left=("/data",)), **failed_release(runs=False, snapshot="5f2a")),
+        "person",
+        "",
+        "snapshots list",
+    ),
+    (
         "partial_rollback",
         case(CRASHED, latest=rolled_back(unrestored="a secret")),
         "person",

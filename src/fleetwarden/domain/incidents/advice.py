@@ -149,6 +149,18 @@ def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None
     return _person("", suggestions.fix_forward(fault.service, situation.backup_at), suggestions.inspect(fault.service))
 
 
+def _fails_on_kept_data(fault: Fault, situation: Situation) -> Advice | None:
+    """Advise restoring the failed release's snapshot if a rollback has kept the data, and does not start on that."""
+    release, rollback = situation.release, situation.rollback
+    if release is None or rollback is None or not release.snapshot or release.snapshot_removed:
+        return None
+    has_kept_data = rollback.runs and rollback.number > release.number and rollback.left and not rollback.stopped_at
+    if not has_kept_data or rollback.ready_at or situation.useful_approvals or not _keeps_failing(situation):
+        return None
+    restore = suggestions.restore_data(fault.service, release.snapshot)
+    return _person("", restore, suggestions.inspect(fault.service))
+
+
 def _keeps_failing(situation: Situation) -> bool:
     """Whether the service has failed, is being restarted, or has lacked a replica for longer than a start takes."""
     if situation.running is not None:
@@ -467,6 +479,7 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _missing_data,
     _stalled_rollout,
     _fails_on_migrated_data,
+    _fails_on_kept_data,
     _partial_rollback,
     _outside_cause,
     _runs_on_migrated_data,

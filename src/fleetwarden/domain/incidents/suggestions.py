@@ -159,6 +159,12 @@ def fix_forward(service: str, backup_at: Micros | None = None) -> NextStep:
     return _step(Verb.LIST_UPDATES, service, f"Release a fix, or restore {_backup(backup_at)}", ref=DOES_NOT_FIT)
 
 
+def restore_data(service: str, snapshot: str) -> NextStep:
+    """Return the step that leads to the snapshot from before a failed release."""
+    label = f"Restore the snapshot {snapshot}, which has the data from before the update"
+    return _step(Verb.LIST_SNAPSHOTS, service, label, ref=DOES_NOT_FIT)
+
+
 def _backup(at: Micros | None) -> str:
     """Return the words for the backup to restore. `at` is the start of the deploy that made a backup, or None."""
     return "the backup" if at is None else f"the backup that its deploy made after {rfc3339(at)}"
