@@ -157,7 +157,11 @@ def _down_again(case: _Notified) -> str:
 
 def _new_step(case: _Notified) -> str:
     """Notify again if the first next step has changed, so that a person has something new to do."""
-    return _update(case) if _has_new_step(case.incident, case.group) else ""
+    if not _has_new_step(case.incident, case.group):
+        return ""
+    # A person who has heard that the plane is at work does not expect to be needed.
+    is_first_approval = case.incident.steps[0].verb is Verb.GRANT and not case.incident.notified_of
+    return _update(case, GATHER if is_first_approval else UPDATE_AFTER)
 
 
 def _found_down(case: _Notified) -> str:
@@ -178,12 +182,12 @@ REASONS_TO_REPEAT: tuple[Callable[[_Notified], str], ...] = (
 )
 
 
-def _update(case: _Notified) -> str:
+def _update(case: _Notified, pause: Micros = UPDATE_AFTER) -> str:
     """Return the severity for news about a notified incident.
 
-    That is "" just after any notification, an error soon after a page, and otherwise the severity of the faults.
+    That is "" within `pause` of any notification, an error soon after a page, and otherwise the faults' severity.
     """
-    if case.quiet_for < UPDATE_AFTER:
+    if case.quiet_for < pause:
         return ""
     paged_at = case.incident.paged_at
     paged_recently = paged_at is not None and case.now - paged_at < PAGE_AGAIN_AFTER
