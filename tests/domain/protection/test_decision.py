@@ -235,3 +235,10 @@ def test_a_volume_that_the_snapshot_of_another_member_has_is_no_gap():
     worker = container("worker", "files:/data")
     record = record_of(worker, uncopied=Cause.SWITCHED_OFF, copied_by_others=(worker.mounts[0].source,))
     assert (treatments(record), record.paths) == ({"/data": COPIED}, ())
+
+
+def test_a_server_that_an_update_has_found_unfit_for_a_copy_is_no_longer_said_to_stop():
+    foreseen = record_of(WEB, POSTGRES)
+    examined = record_of(WEB, POSTGRES, examined={"db": Examination(databases=2)})
+    record = foreseen.after(examined, was_cancelled=True)
+    assert (stopped(foreseen), stopped(record), record.may_stop, record.paths) == (["db"], [], ("shop-db",), ())

@@ -109,7 +109,11 @@ class UpdatePlanner:
         return is_pending and precheck(self.context, self._first_request(application))[1] is None
 
     def _request(self, member: Candidate, application: ApplicationUpdate) -> ActionRequest:
-        return completed(self.request_of(member.follower, member.update), member, application, self.offers)
+        """The request shows the protection as the last update's examination has corrected it."""
+        follower = member.follower
+        if follower.observed.protection is not None:
+            follower = replace(follower, observed=replace(follower.observed, protection=member.protection))
+        return completed(self.request_of(follower, member.update), member, application, self.offers)
 
     def _first_request(self, application: ApplicationUpdate, *, is_automatic: bool = True) -> ActionRequest:
         """A person who begins an update is not asked about places without a copy, which its preview names."""

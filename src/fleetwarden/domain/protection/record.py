@@ -250,7 +250,20 @@ class Protection(Record, omit_defaults=True):
                 found.append(replace(place(each.name), found=True))
             elif each.is_gap or each.treatment is Treatment.LISTED or each.name not in known:
                 found.append(each)
-        return self if self.uncopied in _ANSWERED else self.with_places(found)
+        return self if self.uncopied in _ANSWERED else self._without_servers(found, examined).with_places(found)
+
+    def _without_servers(self, found: Iterable[Place], examined: Protection) -> Protection:
+        """Leave out the servers that an examination has found unfit for a copy, and what would stop only for them."""
+        unfit = {each.name for each in found if each.is_server and each.is_gap}
+        if unfit.isdisjoint(map(server_name, self.servers)):
+            return self
+        confirmed = {each.service for each in examined.companions}
+        return replace(
+            self,
+            places=tuple(each for each in self.places if each.name not in unfit),
+            companions=tuple(each for each in self.companions if each.service in confirmed),
+            may_stop=(*self.may_stop, *(each.name for each in self.companions if each.service not in confirmed)),
+        )
 
     def without_copies(self, why: Cause) -> Protection:
         """Return the record of an update that cannot take its snapshot after all."""

@@ -51,7 +51,6 @@ def side_effects(
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
     if record is not None and record.paths:
         deploy.append("every replica stops while its data is copied")
-        deploy += [f"{each.service} is stopped {'and copied ' * each.is_server}too" for each in record.companions]
     if NUMBER in first.labels and not spec.override_file:
         deploy.append(_effect_of_compose_up(service, first))
     if _keeps_old_defaults(replicas, declared, endpoint):
