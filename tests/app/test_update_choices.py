@@ -5,8 +5,10 @@ from msgspec.structs import replace
 
 from fleetwarden.app.actions.approvals import NotExecuted
 from fleetwarden.app.auth.identity import Forbidden
+from fleetwarden.controllers.state.effects import with_present_effect
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.ports.stores import Page
+from fleetwarden.wording.effects import effect_lines
 from tests.controllers.updates.test_updates import ADMIN, Fleet
 from tests.registries import FakeRegistry
 
@@ -258,3 +260,18 @@ def test_a_host_that_joins_a_store_is_not_reported_for_tampering_and_keeps_its_c
     fleet.restart()
     assert fleet.plane.checkpoints.all() == []
     assert [each.read_text() for each in fleet.plane.settings.fleet_data_dir.glob("ledger-checkpoints-*")] == [signed]
+
+
+def test_another_persons_skip_is_named_before_a_deploy_passes_it_and_when_it_is_lifted(fleet):
+    fleet.policy(tier="approval_required")
+    fleet.start()
+    fleet.push("2")
+    fleet.run()
+    choices(fleet).skip(replace(ADMIN, person="bob"), "web")
+    fleet.run()
+    request = fleet.plane.components.updates.controller.on_request("web", "")
+    request = replace(request, source="operator", requested_by=ADMIN.person)
+    service = fleet.plane.configuration.current().fleet.services["web"]
+    shown = fleet.plane.store.read(lambda tx: effect_lines(with_present_effect(tx, request, service)))
+    assert shown["warning"] == "bob skipped this version, or paused the updates"
+    assert choices(fleet).unhold(ADMIN, "web")["message"] == "The holds of web are lifted (held by bob)"

@@ -28,7 +28,7 @@ def _stops(effect: Effect) -> str:
     verb = "stop" if effect.stops[1:] else "stops"
     text = f"{_all(effect.stops)} {verb} while the data is {'restored' if effect.restores else 'copied'}"
     others = [each for each in effect.may_stop if each not in effect.stops]
-    return f"{text}; {_all(others)} may stop too, if the update finds a database in use there" if others else text
+    return f"{text}; {_all(others)} may stop too, if the update can copy a database there" if others else text
 
 
 def _restore(effect: Effect, time_of: Callable[[Micros], str]) -> str:
@@ -48,6 +48,8 @@ def _warnings(effect: Effect, time_of: Callable[[Micros], str]) -> list[str]:
     found += [f"{name} was updated since, and may not work on the older data" for name in effect.updated_since]
     if effect.unrestored:
         found.append(f"{names_of(effect.unrestored)} had no copy, and is not restored")
+    if effect.overrules:
+        found.append(f"{_all(effect.overrules)} skipped this version, or paused the updates")
     if effect.failed_at:
         found.append(f"this version failed here at {time_of(effect.failed_at)}")
     return found

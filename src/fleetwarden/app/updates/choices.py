@@ -16,6 +16,7 @@ from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.errors import NotFound, Refused
 from fleetwarden.domain.policy.authors import version_goal
 from fleetwarden.domain.policy.commands import Command
+from fleetwarden.domain.sentences import listed
 from fleetwarden.domain.updates import hold_events
 from fleetwarden.domain.updates.changes import available_change
 from fleetwarden.domain.updates.holds import Hold, HoldCause, applying
@@ -73,7 +74,7 @@ class UpdateChoices:
             if not (pauses := [each for each in tx.updates.holds(name) if each.cause is HoldCause.PAUSED]):
                 raise NotFound(f"the updates of {name} are not paused", hint=_LISTED)
             _lift(tx, caller, name, pauses)
-            return f"The updates of {name} are resumed"
+            return f"The updates of {name} are resumed{_of_others(pauses, caller)}"
 
         return self._run(caller, name, reason, change)
 
@@ -96,7 +97,8 @@ class UpdateChoices:
                 raise NotFound(f"{name} has no holds", hint="to see what its update waits for: fleetwarden updates")
             _lift(tx, caller, name, holds)
             is_paused = any(each.cause is HoldCause.PAUSED for each in tx.updates.holds(name))
-            return f"The holds of {name} are lifted" + ", and its updates stay paused" * is_paused
+            lifted = f"The holds of {name} are lifted{_of_others(holds, caller)}"
+            return f"{lifted}, and its updates stay paused" if is_paused else lifted
 
         return self._run(caller, name, reason, change)
 
@@ -125,6 +127,12 @@ class UpdateChoices:
             return {"service": name, "message": message}
 
         return self._commands.run("update_choice", caller, effects, write)
+
+
+def _of_others(holds: Sequence[Hold], caller: Caller) -> str:
+    """Return the clause that names the other people whose holds these are, or ""."""
+    authors = sorted({each.author for each in holds} - {"", caller.person})
+    return f" (held by {listed(authors)})" if authors else ""
 
 
 def _moving_with(tx: Tx, name: str) -> list[Update]:

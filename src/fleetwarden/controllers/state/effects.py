@@ -1,7 +1,10 @@
 """Compute the effect of a request from the stored releases and overrides."""
 
+from msgspec.structs import replace
+
 from fleetwarden.controllers.state.overrides import may_pin, replaced_by_pin
-from fleetwarden.domain.actions import ActionRequest
+from fleetwarden.controllers.state.update_holds import choices_against
+from fleetwarden.domain.actions import ActionRequest, Kind
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.reconciliation.effect import Effect, of_rollout, with_effect, with_later_updates
 from fleetwarden.domain.releases.applications import application_of
@@ -16,11 +19,18 @@ def effect_of(tx: Tx, request: ActionRequest, service: Service | None) -> Effect
     if request.kind in ROLLOUTS:
         application = application_of(request)
         effect = of_rollout(request, tx.releases.these(application.names if application else [request.target]))
+        effect = replace(effect, overrules=_overruled(tx, request))
         return with_later_updates(effect, request, tx.releases.these(None).values()) if effect.copied_at else effect
     if not may_pin(request):
         return None
     override = replaced_by_pin(tx, request, service)
     return Effect(ends_override_of="" if override is None or override.by == request.requested_by else override.by)
+
+
+def _overruled(tx: Tx, request: ActionRequest) -> tuple[str, ...]:
+    """Return the other people whose choice would stop this deploy if it were automatic."""
+    holds = choices_against(tx, request) if request.kind == Kind.DEPLOY and request.is_manual else ()
+    return tuple(sorted({each.author for each in holds} - {"", request.requested_by}))
 
 
 def with_present_effect(tx: Tx, request: ActionRequest, service: Service | None) -> ActionRequest:

@@ -4,7 +4,7 @@ A hold outlives the removal of its service, as by `compose down`.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -84,18 +84,25 @@ def objection_to(tx: Tx, request: ActionRequest) -> str | None:
     """
     if request.source != Source.FOLLOW or request.kind != Kind.DEPLOY:
         return None
-    versions, application = {request.target: str(request.params.get("version", ""))}, application_of(request)
+    application = application_of(request)
+    if application is not None and application.names[0] != request.target:
+        return None
+    if (hold := next(choices_against(tx, request), None)) is None:
+        return None
+    choice = "paused the updates" if hold.cause is HoldCause.PAUSED else "skipped this version"
+    return f"{hold.author} {choice} of {hold.service}"
+
+
+def choices_against(tx: Tx, deploy: ActionRequest) -> Iterator[Hold]:
+    """Yield the pauses and skips that concern a deploy, or the deploy of another member of its application."""
+    versions, application = {deploy.target: str(deploy.params.get("version", ""))}, application_of(deploy)
     if application is not None:
-        if application.names[0] != request.target:
-            return None
         versions = {each.name: each.version for each in application.members}
     for name, version in versions.items():
         for hold in tx.updates.holds(name):
-            if hold.cause is HoldCause.PAUSED:
-                return f"{hold.author} paused the updates of {name}"
-            if hold.cause is HoldCause.SKIPPED and hold.digest == digest_in(version):
-                return f"{hold.author} skipped this version of {name}"
-    return None
+            is_skipped = hold.cause is HoldCause.SKIPPED and hold.digest == digest_in(version)
+            if is_skipped or hold.cause is HoldCause.PAUSED:
+                yield hold
 
 
 def is_unsettled(tx: Tx, services: Mapping[str, Service]) -> bool:

@@ -37,6 +37,7 @@ class Effect(Record, omit_defaults=True):
     changed_servers: tuple[str, ...] = ()  # they now have another image than at the time of those copies
     updated_since: tuple[str, ...] = ()  # they use that data, and keep a version from after those copies
     ends_override_of: str = ""  # another person, whose override the request replaces
+    overrules: tuple[str, ...] = ()  # the other people who have skipped this version, or paused the updates
     failed_at: Micros = 0  # when the requested version last failed on this service
 
     def beyond(self, shown: Effect) -> str:
@@ -46,12 +47,14 @@ class Effect(Record, omit_defaults=True):
         restores = [each for each in self.restores if each not in shown.restores]
         is_other_copy = not restores and not set(self.snapshots) <= set(shown.snapshots)
         is_other_override = self.ends_override_of not in ("", shown.ends_override_of)
+        overruled = [each for each in self.overrules if each not in shown.overrules]
         clauses = (
             f"stop {listed(stops)}" if stops else "",
             f"change the version of {listed(moves)}" if moves else "",
             f"replace the data of {listed(restores)}" if restores else "",
             "restore another copy" if is_other_copy else "",
             f"replace the override of {self.ends_override_of}" if is_other_override else "",
+            f"overrule the skip or pause by {listed(overruled)}" if overruled else "",
         )
         more = [each for each in clauses if each]
         return f"it would now also {', and '.join(more)}" if more else ""
