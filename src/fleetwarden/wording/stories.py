@@ -10,7 +10,6 @@ from datetime import tzinfo
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
-from fleetwarden.domain.identifiers import SECOND, seconds
 from fleetwarden.domain.incidents.evidence import cause_and_output, later_output
 from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason
 from fleetwarden.domain.incidents.phrases import action_phrase
@@ -23,13 +22,13 @@ from fleetwarden.domain.messages.model import IncidentFacts
 from fleetwarden.domain.next_steps import APPROVALS
 from fleetwarden.domain.notices import Notice
 from fleetwarden.domain.policy.approvers import describe_needed
+from fleetwarden.domain.reconciliation.impact import causes_outage
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.history import FailureCause
 from fleetwarden.domain.releases.outcome import ReleaseOutcome
 from fleetwarden.domain.sentences import capitalised, clipped, listed, sentence
 from fleetwarden.wording.effects import effect_lines
 from fleetwarden.wording.speaker import Speaker
-from fleetwarden.wording.times import spelled
 
 ACT = "Action needed"
 TITLE_MAX = 160
@@ -122,6 +121,9 @@ def incident_open(facts: IncidentFacts, zone: tzinfo, speaker: Speaker) -> Text:
 def _evidence(incident: Incident, speaker: Speaker) -> tuple[str, str]:
     """Return the cause of an incident in words, and the service's own words. Either may be ""."""
     cause, output = cause_and_output(incident)
+    is_of_running_program = incident.output is not None and not incident.output.shows_crash
+    if output and is_of_running_program and not (cause and cause.output):  # so the line need not be an error
+        output = f"Last output: {output}"
     return "" if cause is None else speaker.whole(cause), output
 
 
@@ -230,17 +232,14 @@ def incident_ended(facts: IncidentFacts, speaker: Speaker, *, was_told: bool) ->
     if failed is None and incident.kind is IncidentKind.UNOBSERVED:  # nothing has shown that the services were down
         return Text(title=f"{names} can be observed again, and {'is' if incident.affected == 1 else 'are'} up")
     if failed is None:
-        return Text(title=_recovery(incident), details=_sentences([_duration(incident)]))
+        return Text(title=_recovery(incident))
     verdict = failed.release.failure
     knows_cause = was_told and verdict is not None and verdict.at <= (incident.notified_at or 0)
     cause, output = ("", "") if knows_cause else _evidence(incident, speaker)
     is_barred = failed.release.quarantines and not (failed.release.runs or failed.release.cleared)
     barred = f"{failed.version} will not be tried again" if is_barred else ""
-    # A release that was ready may have been failing for a while before its verdict, and nothing has measured that.
-    is_timed = failed.release.ready_at is None and failed.release.cause is not FailureCause.PORT
-    duration = _duration(incident) if is_timed and not was_told else ""
     declared = failed.declared_by and f"{failed.declared_by} still declares {failed.version}, so correct it there"
-    past = f"{failed.version} {failed.release.ending}" if doubt else duration
+    past = f"{failed.version} {failed.release.ending}" if doubt else ""
     details = _sentences([past, *_notes(facts, speaker, cause_is_shown=not knows_cause), declared or barred])
     return Text(title=doubt or _outcome(failed), cause=cause, output=output, details=details)
 
@@ -273,14 +272,6 @@ def _outcome(failed: ReleaseOutcome) -> str:
     return f"{name} is back up on {earlier}, after {event}"
 
 
-def _duration(incident: Incident) -> str:
-    """Say how long it took until the last service served again, or return "" if none had stopped serving."""
-    lasted = max(incident.serving.values(), default=0) - incident.opened_at
-    return (
-        f"It served again {spelled(round(seconds(lasted)))} after the failure was found" if lasted >= 2 * SECOND else ""
-    )
-
-
 # Approvals
 
 
@@ -301,7 +292,9 @@ def approval(
     effect = _effect(request, zone)
     obstacle = "" if "kept" in effect else obstacle  # which would repeat the lines of a restore
     purpose = f"{request.asked_by} asks for it: {request.reason}" if request.is_manual else request.reason
-    lines = _unless_in(f"{purpose} {obstacle}", [*effect.values(), request.lasting_effect])
+    has_outage = causes_outage(request) and "stops" not in effect
+    outage = f"{request.target} is down while it is replaced" if has_outage else ""
+    lines = _unless_in(f"{purpose} {obstacle}", [outage, *effect.values(), request.lasting_effect])
     details = _sentences([purpose, obstacle, *lines, describe_needed(pending.needed)])
     return Text(
         title=_titled(state or _condition_at(request), _occasion(request, alert), _question(request)),

@@ -24,7 +24,6 @@ PATIENCE_S = 900
 UNDONE = (
     "shop crashed during its start",
     "FATAL: cannot read its settings",
-    "It served again 13 s after the failure was found.",
     "1.3 will not be tried again.",
 )
 FIELDS_OF_0_4 = {

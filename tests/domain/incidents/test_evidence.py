@@ -29,3 +29,17 @@ def test_a_panic_is_quoted_in_place_of_the_shutdown_that_follows_it():
     output = Output(service="db", replica="1", ended="exited with code 1", lines=lines)
     incident = Incident(opened_at=1, kind=IncidentKind.DOWN, title="db is down", output=output)
     assert cause_and_output(incident)[1] == panic
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("Unexpected EOF reading the dump", "[info] 3 keys read", "[info] 0 expired"),
+        ("ERROR: the migration failed", "10:01 FATAL: half migrated", "10:02 FATAL: half migrated"),
+    ],
+    ids=["a report follows", "a crash loop follows"],
+)
+def test_an_error_is_quoted_before_the_lines_that_only_follow_from_it(lines):
+    output = Output(service="db", replica="1", ended="exited with code 1", lines=("starting", *lines))
+    incident = Incident(opened_at=1, kind=IncidentKind.DOWN, title="db is down", output=output)
+    assert cause_and_output(incident)[1] == f"{lines[0]} | {lines[-1]}"

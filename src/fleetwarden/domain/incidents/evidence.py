@@ -11,6 +11,8 @@ _EXHAUSTED = re.compile(r"(?i)no space left|disk (is )?full|quota exceeded|out o
 _LINK = re.compile(r"https?://")
 _ENDS_PROGRAM = re.compile(r"\b(FATAL|PANIC)\b|^panic:")
 _FATAL = re.compile(rf"{_ENDS_PROGRAM.pattern}|^[\w.]*(Error|Exception): ")
+_ANY_ERROR = re.compile(r"(?i)(error|exception)\b|\b(fatal|panic|unexpected|cannot|can't)\b")
+_DIGITS = re.compile(r"\d+")  # of times and process ids
 
 
 def cause_and_output(incident: Incident) -> tuple[Reason | None, str]:
@@ -54,4 +56,13 @@ def _telling_line(incident: Incident) -> str:
     for line in candidates:
         if _EXHAUSTED.search(line):
             return line
-    return candidates[0] if candidates else ""
+    return _with_earlier_error(candidates[0], newest_first) if candidates else ""
+
+
+def _with_earlier_error(line: str, newest_first: list[str]) -> str:
+    """Put the error before this line in front of it, if the line is no error or is only repeated by a crash loop."""
+    earlier = newest_first[newest_first.index(line) + 1 :]
+    others = [each for each in earlier if _DIGITS.sub("", each) != _DIGITS.sub("", line)]
+    is_telling = _ANY_ERROR.search(line) and others == earlier
+    error = "" if is_telling else next(filter(_ANY_ERROR.search, others), "")
+    return f"{error} | {line}" if error else line

@@ -32,6 +32,12 @@ def summary_of(request: ActionRequest) -> str:
     return str(found.get("summary", "")) if isinstance(found, Mapping) else ""
 
 
+def causes_outage(request: ActionRequest) -> bool:
+    """Whether a deploy or a rollback of a service that serves leaves no replica ready for a while."""
+    facts = request.evidence.facts
+    return request.kind in ROLLOUTS and bool(facts.get("ready")) and facts.get(FACT, {}).get("fewest_ready") == 0
+
+
 def with_lasting_effect(request: ActionRequest, effect: str) -> ActionRequest:
     """Add `lasts` to the impact, unless `effect` is empty. Every message about the request's approval states it."""
     return request.with_fact(FACT, {**request.evidence.facts[FACT], "lasts": effect}) if effect else request
