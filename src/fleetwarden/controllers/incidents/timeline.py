@@ -59,7 +59,7 @@ def _described(request: ActionRequest) -> str:
 
 
 def _tried(tx: Tx, record: OutboxRecord) -> Entry:
-    """Return the line of the timeline for an action and its result. A failure has its own time."""
+    """Return the line of the timeline for an action and its result. It has the time of that result."""
     request, outcome = record.request, record.outcome
     by = f" by {request.asked_by}" if request.is_manual else ""
     watch = tx.watches.of_action(record.seq)
@@ -70,7 +70,8 @@ def _tried(tx: Tx, record: OutboxRecord) -> Entry:
         # The detail of a successful rollback warns of what a person still has to do.
         text = clipped(f"{text} ({outcome.detail})", ROLLBACK_TEXT_MAX)
     failed_at = None if cause is None else (watch and watch.ended_at) or record.finished_at
-    return Entry(at=failed_at or record.started_at or record.prepared_at, text=text, ref=record.id, cause=cause)
+    at = failed_at or record.finished_at or record.started_at or record.prepared_at
+    return Entry(at=at, text=text, ref=record.id, cause=cause)
 
 
 def _result(record: OutboxRecord, watch: DeployWatch | None) -> tuple[str, Reason | None]:

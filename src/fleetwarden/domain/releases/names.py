@@ -201,7 +201,8 @@ def _build_names(reference: Reference, name: str, first: Release | None) -> list
     if first is None:
         return [f"{base} (another build)"]
     at = moment(first.at)
-    return [f"{base} (as of {at:%Y-%m-%d})", f"{base} (as of {at:%Y-%m-%d %H:%M} UTC)"]
+    by_day, by_minute = f"{base} (as of {at:%Y-%m-%d})", f"{base} (as of {at:%Y-%m-%d %H:%M} UTC)"
+    return [by_minute] if f"({at:%Y-%m-%d})" in name else [by_day, by_minute]  # the other build has that date
 
 
 def version_number(version: str, label: str) -> str:
