@@ -140,7 +140,8 @@ class ReplicaLogs:
                 first = first_after(log, position) if position else None
             count = min(len(log.lines) - (first or 0), LINES_SEARCHED)
             shown = _shown(service, log, LogQuery(lines_max=count), "", count)
-            return shown._replace(has_earlier=first is None and (shown.has_earlier or log.too_large))
+            # A position that the log lacks may be that of a replaced container, whose last lines went with it.
+            return shown._replace(has_earlier=first is None and (bool(position) or shown.has_earlier or log.too_large))
 
         return map(news, reader.read_logs(service, LogQuery(lines_max=LINES_FOLLOWED, replica=replica)))
 
