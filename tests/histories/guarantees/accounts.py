@@ -140,7 +140,7 @@ class AuditedHistory(History):
 
     def _may_run(self, name, version):
         running = {run.build.number for run in self.world.runs(name)}
-        return not running or _build_of(version) in running
+        return not running or not running.isdisjoint(map(_build_of, version.split(" and ")))
 
     def _has_copy(self, name, snapshot):
         return any(

@@ -10,12 +10,14 @@ from fleetwarden.domain.errors import NotFound
 from fleetwarden.domain.failures import Failing, Note
 from fleetwarden.domain.identifiers import SECOND, Micros
 from fleetwarden.domain.incidents.model import Incident
+from fleetwarden.domain.lifecycles import Phase
 from fleetwarden.domain.reasons import Reason
 from fleetwarden.domain.releases.history import History, Origin, Release
-from fleetwarden.domain.releases.names import short
+from fleetwarden.domain.releases.names import Names, short
 from fleetwarden.domain.releases.outcome import People, ReleaseOutcome
 from fleetwarden.domain.releases.versions import STILL_DECLARED_BY
 from fleetwarden.domain.rollouts.report import FILE_NOTES, warnings_of
+from fleetwarden.domain.sentences import listed
 from fleetwarden.ports.stores import Tx
 
 SERVICES_MAX = 10  # of an incident or an application, whose releases are read
@@ -53,11 +55,7 @@ def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
         service=history.service,
         release=failed,
         version=short(failed.name, names.get(history.service, {})) or "a release",
-        runs={  # a release counts as running from the beginning of its rollout, before it has replaced anything
-            name: short(_in_place(own, own.released or own.current or part).name, names.get(name, {}))
-            or "another revision"
-            for name, (own, part) in parts.items()
-        },
+        runs={name: _running_versions(*part, names.get(name, {})) for name, part in parts.items()},
         runs_earlier=current.is_rollback or first_run < failed.number,
         people=people_of(tx, history, failed),
         notes=tuple(
@@ -75,6 +73,14 @@ def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
         running_has_served=has_undone_it and current.ready_at is not None,
         declared_by=str(rollback.outcome.evidence.get(STILL_DECLARED_BY, "")) if rollback and rollback.outcome else "",
     )
+
+
+def _running_versions(history: History, part: Release, names: Names) -> str:
+    """Name the version that a member runs, or all of them if a rollout has ended halfway."""
+    # A release counts as running from the beginning of its rollout, before it has replaced anything.
+    released = [each for each in reversed(history.releases) if each.runs and each.phase is not Phase.ROLLING]
+    in_place = (_in_place(history, each) for each in released or [history.current or part])
+    return listed(list(dict.fromkeys(short(each.name, names) or "another revision" for each in in_place)))
 
 
 def _in_place(history: History, release: Release) -> Release:

@@ -24,7 +24,7 @@ class ReleaseOutcome(Record):
     service: str
     release: Release
     version: str
-    runs: Mapping[str, str]  # by member, the version that runs now
+    runs: Mapping[str, str]  # by member, the version that runs now, or several as in "1.0 and 2.0"
     runs_earlier: bool  # on the failed member, that version is older than the failed one
     people: People = People()
     notes: tuple[Reason, ...] = ()  # what the rollouts and their rollbacks report, such as the fate of each place
