@@ -45,8 +45,9 @@ class _Scaling(Protocol):
 
 
 def autoscale_fleet(plane: _Ticks) -> AutoscaleEvaluation | None:
-    """Run one autoscaler tick manually. Return None if another plane leads it, or FLEET_AUTOSCALER is off.
+    """Run one autoscaler tick manually.
 
+    Return None if another plane leads the autoscaler, or FLEET_AUTOSCALER is off.
     `plane` is a `fleetwarden.app.bootstrap.Plane`.
     """
     found = plane.tick(CADENCE)

@@ -44,7 +44,7 @@ def difference(profiles: Mapping[str, HostProfile]) -> str:
 
 
 def is_lasting(profiles: Mapping[str, HostProfile], now: Micros) -> bool:
-    """Whether no host has changed its settings for so long that nobody seems to be updating the hosts in turn."""
+    """Whether the hosts' settings have been unchanged for so long that no rolling change seems to be under way."""
     return all(now - profile.since >= PAGE_AFTER for profile in profiles.values())
 
 

@@ -155,7 +155,7 @@ class ConfigurationFolder:
             self._current = msgspec.structs.replace(self._current, policy=policy, policy_problems=problems, texts=texts)
 
     def resume_from(self, *versions: Sequence[str]) -> None:
-        """Load the files as an edit of stored texts, so that a restart treats an edit as a reload does.
+        """Load the stored versions and then the files, so that an edit made while the plane was down is like a reload.
 
         Each version is a registry and, if there was one, its override layer. The oldest comes first.
         """

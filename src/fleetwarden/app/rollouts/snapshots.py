@@ -97,7 +97,7 @@ class SnapshotOperations:
         return {"service": name, "id": snapshot}
 
     def files(self, caller: Caller, name: str, snapshot: str, path: str) -> responses.SnapshotFiles:
-        keeper, service, found, path = self._opened(caller, name, snapshot, path, "a listing")
+        keeper, service, found, path = self._authorise_read(caller, name, snapshot, path, "a listing")
         listing = keeper.snapshot_files(service, found, path)
         items: Sequence[responses.SnapshotFile] = [
             {
@@ -111,10 +111,10 @@ class SnapshotOperations:
         return {"items": [*items], "total": listing.total}
 
     def export(self, caller: Caller, name: str, snapshot: str, path: str) -> Iterator[bytes]:
-        keeper, service, found, path = self._opened(caller, name, snapshot, path, "an export")
+        keeper, service, found, path = self._authorise_read(caller, name, snapshot, path, "an export")
         return keeper.export_snapshot(service, found, path)
 
-    def _opened(
+    def _authorise_read(
         self, caller: Caller, name: str, snapshot: str, path: str, reading: str
     ) -> tuple[SnapshotKeeper, Service, Snapshot, str]:
         """Check and record an administrator's request to read a copy, which has the service's secrets too."""

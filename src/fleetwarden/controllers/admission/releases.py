@@ -231,7 +231,7 @@ def _propose_again(tx: Tx, name: str, release: Release) -> None:
 
 
 def _is_abandoned(tx: Tx, release: Release, service: Service) -> bool:
-    """Whether no deploy will complete or replace a rollout that has ended halfway."""
+    """Whether a rollout that has ended halfway will stay so, since no deploy is coming."""
     if any(is_rolling(each.request) for each in tx.approvals.open_of(service.name)):
         return False
     update = tx.updates.all().get(service.name) if release.origin is Origin.FOLLOW else None

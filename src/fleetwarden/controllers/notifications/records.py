@@ -169,7 +169,7 @@ class StoredRecords:
         )
 
     def is_in_doubt(self, service: str) -> bool:
-        """Whether no observation shows that a declared service is up. A failed observation leaves none."""
+        """Whether a declared service may be down: it is unobserved, its status is unknown, or no replica is ready."""
         _, fault, seen = self.state_of(service)
         if seen is None or (fault is not None and fault.state is FaultState.UNOBSERVED):
             return self.service(service) is not None

@@ -48,7 +48,7 @@ def record_restore(tx: Tx, record: OutboxRecord) -> None:
 
 
 def removed_snapshot(tx: Tx, history: History, release: Release) -> str:
-    """Return why the snapshot for the release's rollback is gone, with the next step, or "" if none is gone."""
+    """Return an error message if the snapshot that the release's rollback needs was removed, or else ""."""
     copied = history.copied_before(release)
     parts = parts_of(tx, copied) if copied.stopped_at else {}
     removed = next((each.snapshot for each in (copied, *parts.values()) if each.snapshot_removed), "")

@@ -340,7 +340,7 @@ class _Batch:
             self._tx.work.again_each(tokens, not_before=due)
 
     def _follow_up(self, item: WorkItem, watch: DeployWatch) -> None:
-        """Queue the rollback of a failed watch's release. Any other follow-up stays with the watch's own item."""
+        """Queue the rollback of a failed watch's release. Without such a release, leave the item to `to_follow`."""
         release = self._tx.releases.of(watch.service).of_watch(watch.seq)
         if release is None or release.rollback is None:
             self.to_follow.append(item)

@@ -8,7 +8,7 @@ from fleetwarden.domain.identifiers import Micros
 from fleetwarden.domain.incidents.description import describe, describe_invalid, describe_undeclared
 from fleetwarden.domain.incidents.model import Fault, Reason
 from fleetwarden.domain.incidents.situation import Delays, Situation
-from fleetwarden.domain.incidents.states import advance, unobserved, withdrawn
+from fleetwarden.domain.incidents.states import advance, withdrawn, without_observation
 from fleetwarden.domain.incidents.urgency import Urgency, urgency
 
 REGISTRY = "registry"  # stands for the observer of services whose entries are invalid
@@ -29,7 +29,7 @@ def assess_invalid(known: Fault | None, name: str, entry: InvalidEntry, gap: Sho
     `gap` is the period without observations. The fault pages once that period has lasted as long as an outage may.
     Return None if the `known` fault has ended, so that the next pass begins a new fault.
     """
-    fault = unobserved(known, name, REGISTRY, gap.since, delays)
+    fault = without_observation(known, name, REGISTRY, gap.since, delays)
     if fault is None:
         return None
     due = min(fault.since, gap.since) + max(delays.outage, OUTAGE_MIN)

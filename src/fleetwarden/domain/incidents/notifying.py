@@ -90,7 +90,7 @@ def _keeps_its_delay(fault: Fault, now: Micros) -> bool:
 
 
 def _is_being_repaired(group: Group) -> bool:
-    """Whether no failing root cause needs a person: the plane handles each one, or it only waits for a dependency."""
+    """Whether every failing root cause is either handled by the plane or waiting for a dependency."""
     return all(fault.waits_for or fault.handler is Handler.PLANE for fault in roots(group.failing))
 
 

@@ -191,7 +191,7 @@ def _unobserved(known: Fault | None, situation: Situation, overdue: Shortage | N
     """Return the fault of a service whose substrate gives no observation."""
     service = situation.service
     since = situation.now if overdue is None else overdue.since
-    fault = unobserved(known, service.name, f"{service.substrate}@{service.host or ''}", since, delays)
+    fault = without_observation(known, service.name, f"{service.substrate}@{service.host or ''}", since, delays)
     if fault is None:
         return None
     if fault.kind is IncidentKind.UNOBSERVED and (known is None or known.opens_at > situation.now):
@@ -200,11 +200,11 @@ def _unobserved(known: Fault | None, situation: Situation, overdue: Shortage | N
     return replace(fault, group=service.group, managed=service.mode is not Mode.OBSERVE, total=service.replicas)
 
 
-def unobserved(known: Fault | None, name: str, observer: str, since: Micros, delays: Delays) -> Fault | None:
-    """Move the `known` fault to UNOBSERVED, or begin a fault that opens an incident only if the gap lasts.
+def without_observation(known: Fault | None, name: str, observer: str, since: Micros, delays: Delays) -> Fault | None:
+    """Return the fault of a service that `observer` has stopped reporting on.
 
-    `observer` names the source that gives no observation. Return None for a fault that has ended, which deletes that
-    fault, so that the gap gets an incident and a page of its own.
+    A new fault opens an incident only if the observations stay away. If `known` has ended, return None to delete it,
+    so that the loss of observation gets an incident and a page of its own.
     """
     if known is None:
         opens_at = since + max(delays.outage, OUTAGE_MIN)

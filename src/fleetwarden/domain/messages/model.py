@@ -118,7 +118,7 @@ class Records(Protocol):
         """Whether an incident pages for the service."""
 
     def is_in_doubt(self, service: str) -> bool:
-        """Whether no observation shows that a declared service is up."""
+        """Whether a declared service may be down, because it is unobserved or has no ready replica."""
 
     def has_failed_release(self, incident: Incident) -> bool:
         """Whether a failed release is behind the incident."""

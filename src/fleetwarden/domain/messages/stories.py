@@ -61,7 +61,7 @@ _NO_NEWS = frozenset(
 
 
 def stands_alone(notice: Notice) -> bool:
-    """Whether no incident can stand in for the notice, since its service is gone or looks healthy."""
+    """Whether the notice needs its own message. Its service is gone or looks healthy, and so has no incident."""
     return notice.reason.code in _ALONE
 
 

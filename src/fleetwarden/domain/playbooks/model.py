@@ -121,7 +121,7 @@ class PlaybookEntry(Record):
 
 
 def _selects(globs: Sequence[str], name: str) -> bool:
-    """Whether one of the globs matches the name, or there is none."""
+    """Whether the name matches any of the globs. An empty list matches every name."""
     return not globs or any(fnmatchcase(name, glob) for glob in globs)
 
 

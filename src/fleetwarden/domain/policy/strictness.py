@@ -93,7 +93,7 @@ def loosenings(current: Policy, candidate: Policy, owners: Collection[str] = ())
     `owners` are the teams that own a service, since those approve where a rule names no team.
     """
     rules = (*current.rules, *candidate.rules)
-    found = [*_of_options(current.options, candidate), *_of_budgets(current, candidate)]
+    found = [*_of_options(current.options, candidate), *_freed_budgets(current, candidate)]
     for request in representatives(rules):
         found += _of_request(current, candidate, request, sorted({"", *owners}))
     first_of_each = {each[:4]: each for each in reversed(found)}
@@ -108,8 +108,8 @@ def _of_options(current: Options, candidate: Policy) -> Iterator[Loosening]:
             yield Loosening(name, str(old).lower(), str(new).lower(), candidate.source)
 
 
-def _of_budgets(current: Policy, candidate: Policy) -> Iterator[Loosening]:
-    """A caller that moves to another budget frees its share of the old one."""
+def _freed_budgets(current: Policy, candidate: Policy) -> Iterator[Loosening]:
+    """Yield a loosening for each caller that moves to another budget, which frees its share of the old budget."""
     anything = ActionRequest(kind="*", target="*", source=Source.OPERATOR, requested_by="", key="")
     for request in with_callers(anything, (*current.caller_selections, *candidate.caller_selections), teams_max=1):
         old, new = (account_of(policy, (), request) for policy in (current, candidate))

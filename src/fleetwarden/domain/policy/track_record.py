@@ -77,10 +77,12 @@ class _Change:
     result: str = ""  # "healthy", "failed" or "" for unknown
     failed_repairs: list[Outcomes] = field(default_factory=list)  # since a deploy that seemed healthy
 
-    def fail(self) -> None:
-        """Count it as failed, in place of the repairs that could not cure it."""
-        self.outcomes.healthy -= self.result == "healthy"
-        self.outcomes.failed += self.result != "failed"
+    def mark_failed(self) -> None:
+        """Count this action as failed. The repairs that failed after it no longer count, since it was their cause."""
+        if self.result == "healthy":
+            self.outcomes.healthy -= 1
+        if self.result != "failed":
+            self.outcomes.failed += 1
         self.result = "failed"
         while self.failed_repairs:
             self.failed_repairs.pop().failed -= 1
@@ -147,18 +149,18 @@ class TrackRecord:
         if earlier is not None and at - earlier.at >= _WINDOW:
             earlier = None
         if earlier is not None and _reverses(request, earlier.request):
-            earlier.fail()
+            earlier.mark_failed()
         deploy = earlier if is_repair and earlier is not None and earlier.request.kind == Kind.DEPLOY else None
         if "failed" in (result.action, result.watch):
             counts = (
                 not is_repair or result.decision.verdict is Verdict.QUEUE_APPROVAL or self._begins_incident(request, at)
             )
             if counts:
-                change.fail()
+                change.mark_failed()
             if deploy is not None:
                 deploy.failed_repairs += [outcomes] * counts
                 if deploy.result != "healthy":  # the repair's watch took the place of the deploy's
-                    deploy.fail()
+                    deploy.mark_failed()
         elif result.action == "succeeded" and result.watch in ("", "success"):
             outcomes.healthy += 1
             change.result = "healthy"

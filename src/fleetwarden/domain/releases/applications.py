@@ -26,13 +26,14 @@ class Member(Record, omit_defaults=True):
     stepped: bool = False
     workload: str = ""  # as its substrate names it
     after: tuple[str, ...] = ()
-    # Further members that go first: those whose health checks vouch for it, and the one that tries a snapshot's data.
+    # Further members that are replaced first: those with a health check if this member has none, and the member that
+    # owns the snapshot.
     behind: tuple[str, ...] = ()
     unconfirmed: str = ""  # see `ObservedService`
     copies: tuple[str, ...] = ()  # the paths that its deploy would copy, unless another member copies the same place
     companions: tuple[str, ...] = ()  # the other services that stop for its snapshot
     declares_copies: bool = False  # it names those paths itself, so it copies them in any case
-    takes_snapshot: bool = True  # false if its settings switch that off, so that another member copies the servers
+    takes_snapshot: bool = True  # false under `snapshot: off`; another member then copies the database servers
 
 
 class Application(Record):

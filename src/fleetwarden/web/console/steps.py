@@ -194,8 +194,7 @@ class Steps:
         verb, name = Verb(step["verb"]), self._service(step)
         match verb:
             case Verb.LIFT_FREEZE:
-                labelled = ((each, f"Lift the freeze of {holds.scope_of(each)}") for each in self._freezes(step))
-                return [each for one, label in labelled for each in holds.lift_button(self._visit, one, label, style)]
+                return self._lift_freeze_buttons(step, style)
             case Verb.SETTLE:
                 return cards.settle_buttons(step["ref"])
             case Verb.REASSERT:
@@ -204,6 +203,18 @@ class Steps:
                 return [cards.clear_breaker_button(step["label"], self._reason)]
             case Verb.CLEAR_QUARANTINE:
                 return [replace(holds.clear_quarantine_button(name, self._reason, style), label=step["label"])]
+            case _:
+                return [self._action_button(step, style)]
+
+    def _lift_freeze_buttons(self, step: IncidentStep, style: str) -> list[Button]:
+        buttons = []
+        for freeze in self._freezes(step):
+            buttons += holds.lift_button(self._visit, freeze, f"Lift the freeze of {holds.scope_of(freeze)}", style)
+        return buttons
+
+    def _action_button(self, step: IncidentStep, style: str) -> Button:
+        """The button that opens the preview of the step's action."""
+        verb, name = Verb(step["verb"]), self._service(step)
         params = {
             "replica": step["ref"],
             "incident": self._incident["id"],
@@ -211,7 +222,7 @@ class Steps:
             "data": "restore" if verb is Verb.ROLL_BACK_WITH_DATA else "",
         }
         kind = Kind.ROLLBACK if verb in ROLLBACKS else step["kind"] or Kind.RESTART
-        return [preview_button(step["label"], kind, name, params, style=style)]
+        return preview_button(step["label"], kind, name, params, style=style)
 
     def _approval(self, card: Card, step: IncidentStep, style: str) -> Card:
         pending = self._pending(step)

@@ -96,7 +96,7 @@ class ProcessActuator:
     def deadline_s(self, request: ActionRequest, service: Service) -> float:
         """Derive the timeout, 10 to 600 s, from the grace period and replica count."""
         spec = service.process
-        count = self._count(request, service)
+        count = self._replicas_affected(request, service)
         if spec is None or request.kind == Kind.START:
             ending_s = 0.0
         else:
@@ -173,11 +173,12 @@ class ProcessActuator:
             isinstance(slot, SlotRecord) and slot.boot == self._supervisor.boot and slot.pid in line for slot in slots
         )
 
-    def _count(self, request: ActionRequest, service: Service) -> int:
-        requested = request.params.get("replicas", 0)
-        slots = len(self._supervisor.slots.read(service.name).slots)
+    def _replicas_affected(self, request: ActionRequest, service: Service) -> int:
+        """Return the most replicas that the action can touch, which sets its timeout."""
         if request.kind == Kind.RESTART and "replica" in request.params:
             return 1
+        requested = request.params.get("replicas", 0)
+        slots = len(self._supervisor.slots.read(service.name).slots)
         return max(1, service.replicas, slots, requested if type(requested) is int else 0)
 
     def _in_time(self, call: ActuationCall) -> None:

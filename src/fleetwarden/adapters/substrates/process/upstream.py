@@ -81,7 +81,7 @@ class Upstreams:
 
 
 def _lines(service: Service, upstream: Upstream, inventory: Inventory, is_ready: Readiness, written: str) -> str:
-    """A proxy rejects an empty list, and may as well try every replica if none is ready."""
+    """List the ready replicas, or all of them if none is ready, since a proxy rejects an empty list."""
     assert service.process is not None
     every, ready = [], []
     for slot in inventory.counted:

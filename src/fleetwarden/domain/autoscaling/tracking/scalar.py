@@ -202,7 +202,7 @@ class ScalarTracker:
         return desired, replicas, Reason.SCALE_UP if desired != current else Reason.SKIP_COST
 
     def _into_bounds(self, seen: TickInput, low: int, skip_reason: Reason) -> tuple[int, Reason]:
-        """Enforce the bounds when samples are missing; otherwise return the count and reason unchanged."""
+        """Without samples, raise the count to its minimum, and under a `behavior` also lower it to its maximum."""
         current = seen.current
         if seen.reason is None and skip_reason in (Reason.SKIP_METRICS, Reason.BLOCKED_DOWN):
             if current < low:

@@ -50,14 +50,14 @@ for _path, _place, _template, _read in _PAGES:
     router.add_api_route(_path, page(_place, _template, _read), name=_path)
 
 
-def _nothing(_: Visit) -> Values:
+def _not_found(_: Visit) -> Values:
     raise NotFound("There is no page at this address")
 
 
 def answer_to_unknown_address(request: Request) -> Response:
-    """Send a browser on to the page that it means, or show it an error with the navigation."""
+    """Redirect a section's address or a trailing slash to its page. For any other address, show an error page."""
     path = request.scope["path"]
-    meant = _FIRST_PAGES.get(path, path.rstrip("/"))
-    if meant != path and own_page(meant) == meant:
-        return redirect(request, f"{meant}?{request.url.query}".removesuffix("?"))
-    return page("", "", _nothing)(request)
+    target = _FIRST_PAGES.get(path, path.rstrip("/"))
+    if target != path and own_page(target) == target:
+        return redirect(request, f"{target}?{request.url.query}".removesuffix("?"))
+    return page("", "", _not_found)(request)

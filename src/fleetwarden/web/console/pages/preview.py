@@ -177,7 +177,10 @@ def _verdict(found: Item, *, alone: bool, self_approval: bool) -> Badge:
 
 
 def _confirmation(visit: Visit, action: Action, found: Item, *, alone: bool) -> Confirmation:
-    """A reason is required only where another person reads it, or to break glass."""
+    """Build the form that confirms the action. `alone` means that the user's own approval is enough.
+
+    The form requires a reason to break glass, and where another person will read the reason.
+    """
     break_glass, incident, given = visit.text("break_glass") == "yes", visit.text("incident"), action["params"]
     waits = found["verdict"] == "queue_approval" and not alone
     usual_reason = f"next step of {incident}" if incident else USUAL_REASON

@@ -72,13 +72,14 @@ class NamedImages:
         if time.monotonic() > self._wait_until + PASS_S:
             self._wait_until = time.monotonic() + WAIT_S
         self._readings[key] = reading
-        Thread(target=self._read, args=(container, reading), name="compose", daemon=True).start()
+        Thread(target=self._resolve_project, args=(container, reading), name="compose", daemon=True).start()
         return reading
 
-    def _read(self, container: Container, reading: _Reading) -> None:
+    def _resolve_project(self, container: Container, reading: _Reading) -> None:
         with self._one_at_a_time:
             project = self._compose.resolved(container)
         if project is None or refers_to_further_files(files_of(container)):
+            # The files' stamps show neither a change in further files nor the end of a failure, so read again later.
             reading.expires_at = time.monotonic() + REREAD_S
         reading.images = {} if project is None else dict(project.images)
         reading.done.set()
