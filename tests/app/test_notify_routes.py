@@ -6,7 +6,7 @@ import pytest
 
 from fleetwarden.app.config.check import check_notify
 from fleetwarden.testing import a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 FLEET = (
     "version: 1\ngroups: {web: {}, later: {}}\nservices: [{name: pay, group: web, process: {command: [sleep, '9']}}]\n"
@@ -38,5 +38,5 @@ def test_a_route_for_an_unknown_group_is_a_warning(tmp_path, group, warning):
 
 def test_a_running_plane_warns_too(tmp_path):
     route_for(tmp_path, "wbe")
-    with closing(World(tmp_path, a_service("pay", group="web"))) as world:
+    with closing(ApiSite(tmp_path, a_service("pay", group="web"))) as world:
         assert "(did you mean 'web'?)" in str(world.client().get("/status").json()["warnings"])

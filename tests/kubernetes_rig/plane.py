@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import httpx2
 
-from tests.acceptance.cli.world import World
+from tests.acceptance.cli.world import Workspace
 from tests.kubernetes_rig.cluster import until
 
 SETTINGS = """\
@@ -27,7 +27,7 @@ SIGNALS = "signals: {jobs: {source: pushed, kind: queue, aggregation: fleet_tota
 SCALING = {"min": 1, "max": 5, "signal": "jobs", "target": 100, "cooldown_s": 0}
 
 
-class Plane(World):
+class Plane(Workspace):
     load = None  # pushed for `web` while waiting
 
     def declare(self, *services):

@@ -17,7 +17,7 @@ from tests.store.records import decide
 HOUR_S = CHECKPOINT_EVERY // SECOND + 1
 
 
-class World:
+class SealedStore:
     def __init__(self, folder):
         self.clock = FakeClock()
         self.store = open_store(str(folder / "fleet.db"), self.clock)
@@ -35,7 +35,7 @@ class World:
 
 @pytest.fixture
 def world(tmp_path):
-    made = World(tmp_path)
+    made = SealedStore(tmp_path)
     yield made
     made.store.close()
 

@@ -9,7 +9,7 @@ from fleetwarden.domain.fleet import DesiredState
 from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.rules import RateLimit, Rule
 from fleetwarden.testing import a_fleet, a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 TEST = {"reason": "test"}
 
@@ -65,7 +65,7 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path):
-    with closing(World(tmp_path, a_service("db", replicas=2, version="1"), tier=Tier.AUTO)) as world:
+    with closing(ApiSite(tmp_path, a_service("db", replicas=2, version="1"), tier=Tier.AUTO)) as world:
         yield Site(world)
 
 

@@ -11,7 +11,7 @@ from fleetwarden.domain.policy.rules import RateLimit, Rule
 from fleetwarden.testing import a_policy, a_service
 from fleetwarden.web.console import routes as console
 from tests.acceptance.http.test_roles import ADMINISTER, MATRIX, address
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 BARRED = Rule(team="ext", target="web", tier=Tier.FORBIDDEN, where="policy.yml:7")
 EXEMPT = {
@@ -44,7 +44,7 @@ def is_exempt(path):
 
 @pytest.fixture
 def world(tmp_path):
-    with closing(World(tmp_path, a_service("web", group="front", replicas=2), a_service("db"))) as made:
+    with closing(ApiSite(tmp_path, a_service("web", group="front", replicas=2), a_service("db"))) as made:
         made.configuration.declare(policy=a_policy(Tier.AUTO, BARRED))
         made.substrate.boot("web", 2)
         made.substrate.boot("db")

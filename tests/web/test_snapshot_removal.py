@@ -14,7 +14,7 @@ from fleetwarden.domain.policy.rules import RateLimit, Rule
 from fleetwarden.domain.rollouts.snapshots import Occasion, Snapshot
 from fleetwarden.domain.specs.rollout import RolloutBlock
 from fleetwarden.testing import a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 NOBODY, ADMIN, BOTH = [], [Role.ADMIN], [Role.OPERATOR, Role.ADMIN]
 
@@ -65,7 +65,7 @@ def roles_that_remove(world):
     ],
 )
 def test_a_removal_obeys_the_rules_of_a_rollback(tmp_path, policy, roles):
-    with closing(World(tmp_path, a_service("app", version="2"))) as world:
+    with closing(ApiSite(tmp_path, a_service("app", version="2"))) as world:
         world.configuration.declare(policy=policy)
         assert roles_that_remove(world) == roles
 
@@ -79,18 +79,18 @@ def test_a_removal_obeys_the_rules_of_a_rollback(tmp_path, policy, roles):
     ],
 )
 def test_a_removal_obeys_the_declaration_of_its_service(tmp_path, declared, roles):
-    with closing(World(tmp_path, a_service("app", **declared), tier=Tier.AUTO)) as world:
+    with closing(ApiSite(tmp_path, a_service("app", **declared), tier=Tier.AUTO)) as world:
         assert roles_that_remove(world) == roles
 
 
 def test_a_freeze_stops_a_removal(tmp_path):
-    with closing(World(tmp_path, a_service("app"), tier=Tier.AUTO)) as world:
+    with closing(ApiSite(tmp_path, a_service("app"), tier=Tier.AUTO)) as world:
         world.client().post("/freeze", json={"on": True}).raise_for_status()
         assert roles_that_remove(world) == NOBODY
 
 
 def test_the_journal_names_a_copy_by_its_time_and_keeps_the_id_in_the_detail(tmp_path):
-    with closing(World(tmp_path, a_service("app"), tier=Tier.AUTO)) as world:
+    with closing(ApiSite(tmp_path, a_service("app"), tier=Tier.AUTO)) as world:
         roles_that_remove(world)
         entry = world.client().get("/journal?kind=snapshot").json()["items"][0]
         assert entry["summary"].startswith(f"{entry['actor']} removed the copy of app from 1970-01-01")

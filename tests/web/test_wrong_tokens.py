@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.web.transport.proxy import BehindProxy
 from fleetwarden.web.transport.wrong_tokens import FORGET_AFTER_S, WrongTokens
-from tests.acceptance.http.world import API, ORIGIN, World
+from tests.acceptance.http.world import API, ORIGIN, ApiSite
 
 
 class Door:
@@ -33,7 +33,7 @@ class Door:
 
 @pytest.fixture
 def door(tmp_path):
-    with closing(World(tmp_path)) as world:
+    with closing(ApiSite(tmp_path)) as world:
         yield Door(world)
 
 

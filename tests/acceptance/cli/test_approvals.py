@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from tests.acceptance.cli.world import ASKS, AUTO, World, eventually
+from tests.acceptance.cli.world import ASKS, AUTO, Workspace, eventually
 
 ONE = """\
 version: 1
@@ -16,14 +16,14 @@ services:
 
 
 @pytest.fixture
-def asking(world: World) -> World:
+def asking(world: Workspace) -> Workspace:
     """One service under a policy that asks a person about everything."""
     world.write("fleet.yml", ONE)
     world.write("policy.yml", ASKS)
     return world
 
 
-def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: World) -> None:
+def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: Workspace) -> None:
     plane = asking.up(until="Try:")
     assert "? web  0 of 1 ready" in plane.text
     grant = plane.tries()[1]
@@ -66,7 +66,7 @@ def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: World) ->
 
 
 @pytest.mark.deep
-def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> None:
+def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: Workspace) -> None:
     plane = world.up(until="Try:")
     on = world.run("freeze", "on", "--reason", "lunch [b]", "--for", "2h")
     assert on.code == 0
@@ -107,7 +107,7 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: World) -> N
     eventually(lambda: len(world.pids("worker")) == 1)
 
 
-def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: World) -> None:
+def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: Workspace) -> None:
     assert world.run("freeze", "on", "--reason", "not yet").code == 0
     assert world.data.stat().st_mode & 0o777 == 0o700
     (world.config / "FREEZE").touch()
@@ -122,7 +122,7 @@ def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: World
 
 
 @pytest.mark.deep
-def test_a_service_freeze_covers_only_an_existing_service(world: World) -> None:
+def test_a_service_freeze_covers_only_an_existing_service(world: Workspace) -> None:
     for scope, name, code in (("--group", "nowhere", 1), ("--kind", "restart_servce", 2)):
         refused = world.run("freeze", "on", scope, name)
         assert (refused.code, "nothing was frozen" in refused.err) == (code, True), refused
@@ -134,14 +134,14 @@ def test_a_service_freeze_covers_only_an_existing_service(world: World) -> None:
     assert world.run("freeze", "off", "--service", "web").code == 0
 
 
-def test_status_reports_a_broken_registry_while_the_last_good_one_applies(world: World) -> None:
+def test_status_reports_a_broken_registry_while_the_last_good_one_applies(world: Workspace) -> None:
     world.up(until="Try:")
     world.write("fleet.yml", "services: [")
     eventually(lambda: "fleet.yml:1" in str(world.ask("/status")["warnings"]))
     eventually(lambda: world.ask("/services/worker/explain")["reason"] == "as declared")
 
 
-def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: World) -> None:
+def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: Workspace) -> None:
     world.up()
     first = world.run("token", "create", "eve", "--role", "viewer").lines[1]
     rotated = world.run("token", "rotate", "eve")
@@ -154,7 +154,7 @@ def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: 
 
 
 @pytest.mark.deep
-def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
+def test_a_token_grants_its_role_until_it_is_revoked(world: Workspace) -> None:
     plane = world.up()
     made = world.run("token", "create", "eve", "--role", "viewer", "--for", "1h")
     assert made.code == 0
@@ -188,7 +188,7 @@ def test_a_token_grants_its_role_until_it_is_revoked(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: World) -> None:
+def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: Workspace) -> None:
     plane = world.up()
     (world.data / "admin.token").unlink()
     assert world.run("status").code == 1
@@ -205,7 +205,7 @@ def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: W
     assert world.run("status").code == 0
 
 
-def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world: World) -> None:
+def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world: Workspace) -> None:
     secret = "fw_given_by_the_environment_0123456789"
     plane = world.up(FLEET_ADMIN_TOKEN=secret)
     assert "token: the one in FLEET_ADMIN_TOKEN" in plane.text
@@ -215,14 +215,14 @@ def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world:
     assert world.run("status", FLEET_ADMIN_TOKEN=secret).code == 0
 
 
-def test_a_crash_before_the_first_token_is_stored_causes_no_lockout(world: World) -> None:
+def test_a_crash_before_the_first_token_is_stored_causes_no_lockout(world: Workspace) -> None:
     world.data.mkdir(mode=0o700)
     (world.data / "admin.token").write_text("fw_kept_right_before_the_crash_0123456789\n")
     world.up()
     assert world.run("status").code == 0
 
 
-def test_no_secret_is_in_the_log_or_on_a_later_screen(world: World) -> None:
+def test_no_secret_is_in_the_log_or_on_a_later_screen(world: Workspace) -> None:
     first = world.up(until="Try:")
     secret = first.token
     made = world.run("token", "create", "eve", "--role", "viewer").lines[1]
@@ -238,7 +238,7 @@ def test_no_secret_is_in_the_log_or_on_a_later_screen(world: World) -> None:
         assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_a_plane_that_is_named_gets_the_local_token_only_if_it_is_the_local_one(world: World) -> None:
+def test_a_plane_that_is_named_gets_the_local_token_only_if_it_is_the_local_one(world: Workspace) -> None:
     plane = world.up()
     assert world.run("--url", plane.url, "status").code == 0
     elsewhere = world.folder / "elsewhere"
@@ -252,13 +252,13 @@ def test_a_plane_that_is_named_gets_the_local_token_only_if_it_is_the_local_one(
     assert plane.process.wait(30) == 0
 
 
-def test_an_unreachable_address_is_reported(world: World) -> None:
+def test_an_unreachable_address_is_reported(world: Workspace) -> None:
     ran = world.run("status", "--url", "http://127.0.0.1:9")
     assert ran.code == 1
     assert "no plane answers at http://127.0.0.1:9" in ran.err
 
 
-def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_offers_no_refused_grant(world: World) -> None:
+def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_offers_no_refused_grant(world: Workspace) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO + '  - {kind: stop_service, target: "*", tier: approval_required}\n')
     plane = world.up(until="Try:")
@@ -276,14 +276,14 @@ def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_offers_no_refused
     assert world.run("approvals", "grant", "A-1", FLEET_TOKEN=other).code == 0
 
 
-def test_python_m_is_the_same_program(world: World) -> None:
+def test_python_m_is_the_same_program(world: Workspace) -> None:
     ran = world.shell("python -m fleetwarden status")
     assert ran.code == 1
     assert "→ start one: python -m fleetwarden up" in ran.err
 
 
 @pytest.mark.deep
-def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
+def test_a_storm_is_shown_denied_and_closed_by_a_person(world: Workspace) -> None:
     names = ("one", "two", "three")
     services = "".join(f"  - {{name: {name}, process: {{command: [sleep, '600']}}}}\n" for name in names)
     world.write("fleet.yml", f"version: 1\nservices:\n{services}")
@@ -307,7 +307,7 @@ def test_a_storm_is_shown_denied_and_closed_by_a_person(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: World) -> None:
+def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: Workspace) -> None:
     good = "version: 1\nplaybooks:\n  - {name: gentle, on: [grafana], steps: [confirm, {wait: 30}, notify]}\n"
     asking.write("playbooks.yml", good)
     checked = asking.run("playbooks", "check")
@@ -328,7 +328,7 @@ def test_playbooks_are_checked_and_listed_and_a_broken_file_is_reported(asking: 
 
 
 @pytest.mark.deep
-def test_watches_and_quarantines_can_be_listed_and_there_is_nothing_to_clear(world: World) -> None:
+def test_watches_and_quarantines_can_be_listed_and_there_is_nothing_to_clear(world: Workspace) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO)
     world.up(until="Try:")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.cli.world import World, eventually
+from tests.acceptance.cli.world import Workspace, eventually
 from tests.prometheus import Exporter, prometheus
 
 REGISTRY = """\
@@ -43,12 +43,12 @@ def answers(address: str, value: str) -> None:
 
 
 @pytest.fixture
-def shop(world: World) -> World:
+def shop(world: Workspace) -> Workspace:
     world.write("fleet.yml", REGISTRY)
     return world
 
 
-def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
+def test_a_recorded_load_is_played_against_two_blocks(shop: Workspace) -> None:
     file = load(shop.folder / "load.csv")
     page = shop.folder / "out.html"
     words = ["backtest", "shop", "--signals", str(file), "--compare", "{cooldown_s: 600}"]
@@ -74,7 +74,7 @@ def test_a_recorded_load_is_played_against_two_blocks(shop: World) -> None:
 
 
 @pytest.mark.deep
-def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
+def test_errors_are_named_and_nothing_is_written(shop: Workspace) -> None:
     bad = shop.folder / "bad.csv"
     bad.write_text("time,jobs_waiting\n1790000000,5\n1790000060,many\n1790000030,7\n", encoding="utf-8")
     page = shop.folder / "out.html"
@@ -100,7 +100,7 @@ def test_errors_are_named_and_nothing_is_written(shop: World) -> None:
 
 @pytest.mark.needs("prometheus")
 @pytest.mark.deep
-def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> None:
+def test_a_range_of_a_real_prometheus_is_played(shop: Workspace, tmp_path: Path) -> None:
     shop.write(
         "signals.yml",
         "version: 1\nsignals:\n  jobs_waiting: {source: main, kind: queue, unit: items, aggregation: fleet_total,\n"
@@ -134,7 +134,7 @@ def test_a_range_of_a_real_prometheus_is_played(shop: World, tmp_path: Path) -> 
 
 
 @pytest.mark.deep
-def test_the_lab_shows_scaling_step_by_step_and_leaves_nothing_behind(shop: World) -> None:
+def test_the_lab_shows_scaling_step_by_step_and_leaves_nothing_behind(shop: Workspace) -> None:
     before = sorted(shop.folder.rglob("*"))
     ran = shop.run("lab")
     assert (ran.code, ran.err) == (0, "")

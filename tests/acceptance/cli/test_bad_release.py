@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.acceptance.cli.world import World, eventually
+from tests.acceptance.cli.world import Workspace, eventually
 
 REGISTRY = """\
 version: 1
@@ -36,7 +36,7 @@ rules:
 class Broken:
     """`web` in version 1.0, and a version 2.0 that runs until a file says that it ends."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: Workspace) -> None:
         self.world = world
         self.trigger = world.folder / "trigger"
         self.window_s = 3
@@ -80,12 +80,12 @@ class Broken:
 
 
 @pytest.fixture
-def broken(world: World) -> Broken:
+def broken(world: Workspace) -> Broken:
     return Broken(world)
 
 
 @pytest.mark.deep
-def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: Broken, world: World) -> None:
+def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: Broken, world: Workspace) -> None:
     broken.verified()
     others = world.pids("worker")
     broken.breaks(rollback_window_s=3)
@@ -99,7 +99,9 @@ def test_a_broken_version_goes_back_to_the_verified_one_and_stays_away(broken: B
 
 
 @pytest.mark.smoke
-def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(broken: Broken, world: World) -> None:
+def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(
+    broken: Broken, world: Workspace
+) -> None:
     broken.verified()
     kept = world.pids("web")
     broken.declare("3.0")
@@ -111,7 +113,7 @@ def test_a_version_that_never_comes_up_stops_at_its_first_replica_and_goes_back(
 
 
 @pytest.mark.deep
-def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, world: World) -> None:
+def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, world: Workspace) -> None:
     world.write("policy.yml", ROLLBACK_ASKS)
     broken.verified()
     broken.breaks()
@@ -127,7 +129,7 @@ def test_a_rollback_that_requires_approval_waits_and_notifies(broken: Broken, wo
 
 
 @pytest.mark.deep
-def test_a_version_that_was_ready_is_a_rollback_target_before_its_watch_ends(broken: Broken, world: World) -> None:
+def test_a_version_that_was_ready_is_a_rollback_target_before_its_watch_ends(broken: Broken, world: Workspace) -> None:
     broken.window_s = 300
     broken.declare("1.0")
     world.up()
@@ -140,7 +142,7 @@ def test_a_version_that_was_ready_is_a_rollback_target_before_its_watch_ends(bro
 
 @pytest.mark.deep
 def test_a_person_who_names_no_version_goes_back_to_the_verified_one_and_no_further(
-    broken: Broken, world: World
+    broken: Broken, world: Workspace
 ) -> None:
     broken.verified()
     nowhere = world.run("action", "propose", "rollback", "web", "--reason", "orders fail")

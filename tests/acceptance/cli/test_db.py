@@ -5,16 +5,16 @@ import signal
 
 import pytest
 
-from tests.acceptance.cli.world import SETTINGS, World, eventually
+from tests.acceptance.cli.world import SETTINGS, Workspace, eventually
 from tests.postgresql import Cluster
 
 
-def ended(world: World, pid: int) -> bool:
+def ended(world: Workspace, pid: int) -> bool:
     return pid not in world.pids("web")
 
 
 @pytest.mark.deep
-def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: World) -> None:
+def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: Workspace) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
     assert world.run("db", "backup", "one.backup").code == 0  # while it runs
@@ -60,7 +60,7 @@ def test_a_restored_plane_touches_nothing_until_an_admin_releases_it(world: Worl
 
 @pytest.mark.needs("postgresql")
 @pytest.mark.deep
-def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: World, postgresql: Cluster) -> None:
+def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: Workspace, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2 and len(world.pids("worker")) == 1)
@@ -89,7 +89,7 @@ def test_a_plane_moves_to_postgresql_and_repeats_nothing(world: World, postgresq
     assert world.run("db", "migrate", "--check").code == 0
 
 
-def test_a_freeze_that_cannot_reach_the_store_names_the_file_that_needs_none(world: World) -> None:
+def test_a_freeze_that_cannot_reach_the_store_names_the_file_that_needs_none(world: Workspace) -> None:
     world.write(".env", f"{SETTINGS}FLEET_STORE_URL=postgresql://nobody@127.0.0.1:1/none\n")
     refused = world.run("freeze", "on")
     assert refused.code == 1

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.acceptance.cli.world import World, eventually
+from tests.acceptance.cli.world import Workspace, eventually
 
 
 @pytest.mark.deep
-def test_events_are_sent_listed_and_shown(world: World) -> None:
+def test_events_are_sent_listed_and_shown(world: Workspace) -> None:
     world.up(until="Try:")
     assert world.run("events").lines == ["no event on record"]
     sent = world.run("events", "send", "--service", "web", "--name", "ServiceDown", "--label", "zone=a")

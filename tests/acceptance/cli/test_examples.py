@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.acceptance.cli.world import PATIENCE_S, World, eventually
+from tests.acceptance.cli.world import PATIENCE_S, Workspace, eventually
 
 ROOT = Path(__file__).resolve().parents[3]
 EXAMPLES = ROOT / "examples"
@@ -37,7 +37,7 @@ def free_port(*, also: int = 0) -> int:
     raise AssertionError("no free ports")
 
 
-def bring(world: World, example: str) -> dict[str, int]:
+def bring(world: Workspace, example: str) -> dict[str, int]:
     """Copy an example into the world's folder and move its ports; returns the first port by its old number."""
     shutil.rmtree(world.config)
     shutil.copytree(EXAMPLES / example, world.config, ignore=shutil.ignore_patterns("data", "__pycache__"))
@@ -54,7 +54,7 @@ def bring(world: World, example: str) -> dict[str, int]:
     return moved
 
 
-def hurried(world: World) -> None:
+def hurried(world: Workspace) -> None:
     """One wave of load, and no long pause after a change."""
     registry = (world.config / "fleet.yml").read_text()
     assert "cooldown_s: 20" in registry
@@ -62,7 +62,7 @@ def hurried(world: World) -> None:
     world.write("fleet.yml", registry.replace("cooldown_s: 20", "cooldown_s: 2").replace('"120"', '"600"'))
 
 
-def follows_its_queue(world: World) -> None:
+def follows_its_queue(world: Workspace) -> None:
     """The worker's count goes up with the wave, and down to one again."""
     eventually(lambda: world.ask("/services/worker")["ready"] > 1)
     told = world.run("explain", "worker").out
@@ -78,7 +78,7 @@ def follows_its_queue(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows_its_load(world: World) -> None:
+def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows_its_load(world: Workspace) -> None:
     ports = bring(world, "01-quickstart")
     hurried(world)
     assert world.run("policy", "check").code == 0
@@ -104,13 +104,13 @@ def test_the_quickstart_starts_from_nothing_repairs_a_killed_replica_and_follows
     assert [world.pids(name) for name in ("web", "worker", "load", "clumsy")] == [[], [], [], []]
 
 
-def deploys(world: World) -> list[dict[str, Any]]:
+def deploys(world: Workspace) -> list[dict[str, Any]]:
     """Deploys that ended well."""
     return [one for one in world.ask("/executions")["items"] if one["kind"] == "deploy_service" and one["ok"]]
 
 
 @pytest.mark.deep
-def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(world: World) -> None:
+def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(world: Workspace) -> None:
     ports = bring(world, "01-quickstart")
     world.up(until="Try:")
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 4)
@@ -140,7 +140,7 @@ def test_the_quickstart_deploys_its_second_version_once_granted_and_rolls_back(w
     assert world.run("down", "--services").code == 0
 
 
-def test_make_up_runs_and_its_printed_commands_work_in_another_terminal(world: World) -> None:
+def test_make_up_runs_and_its_printed_commands_work_in_another_terminal(world: Workspace) -> None:
     bring(world, "01-quickstart")
     ours = Path(sys.executable).parent
     world.env["PATH"] = os.pathsep.join(one for one in world.env["PATH"].split(os.pathsep) if Path(one) != ours)
@@ -165,7 +165,7 @@ def test_make_up_runs_and_its_printed_commands_work_in_another_terminal(world: W
 
 
 @pytest.mark.smoke
-def test_the_approvals_example_requests_approval_once_and_restarts_once(world: World) -> None:
+def test_the_approvals_example_requests_approval_once_and_restarts_once(world: Workspace) -> None:
     bring(world, "02-approvals")
     world.up(until="Try:")
     assert world.run("approvals", "grant", "A-1", "--reason", "first start").code == 0

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from fleetwarden import ledger_verifier
-from tests.acceptance.cli.world import World, eventually
+from tests.acceptance.cli.world import Workspace, eventually
 
 
 @pytest.mark.deep
-def test_a_changed_row_is_named_and_an_untouched_ledger_is_sound(world: World) -> None:
+def test_a_changed_row_is_named_and_an_untouched_ledger_is_sound(world: Workspace) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
     eventually(lambda: world.json("ledger", "verify")["tail"] == [])

@@ -1,6 +1,6 @@
 """`logs`: what replicas wrote last, as a person asks for it at a terminal."""
 
-from tests.acceptance.cli.world import World, eventually
+from tests.acceptance.cli.world import Workspace, eventually
 
 REGISTRY = """\
 version: 1
@@ -17,7 +17,7 @@ services:
 """
 
 
-def test_the_last_lines_of_each_replica_are_shown_without_secrets(world: World) -> None:
+def test_the_last_lines_of_each_replica_are_shown_without_secrets(world: Workspace) -> None:
     world.write("fleet.yml", REGISTRY)
     world.up()
     eventually(lambda: len(world.pids("web")) == 2 and len(world.pids("mute")) == 1)

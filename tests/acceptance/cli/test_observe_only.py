@@ -1,9 +1,9 @@
 """A plane that reconciles nothing still does what people have said yes to, and nothing else."""
 
-from tests.acceptance.cli.world import ASKS, SETTINGS, World, eventually
+from tests.acceptance.cli.world import ASKS, SETTINGS, Workspace, eventually
 
 
-def test_only_approved_actions_are_executed(world: World) -> None:
+def test_only_approved_actions_are_executed(world: Workspace) -> None:
     world.write(".env", SETTINGS.replace("FLEET_RECONCILER=true", "FLEET_RECONCILER=false"))
     world.write("policy.yml", ASKS)
     world.up()

@@ -4,14 +4,14 @@ import signal
 
 import pytest
 
-from tests.acceptance.cli.world import SETTINGS, World
+from tests.acceptance.cli.world import SETTINGS, Workspace
 from tests.postgresql import Cluster
 
 
 @pytest.mark.needs("postgresql")
 @pytest.mark.smoke
 @pytest.mark.deep
-def test_commands_find_the_plane_and_the_store_of_a_data_folder(world: World, postgresql: Cluster) -> None:
+def test_commands_find_the_plane_and_the_store_of_a_data_folder(world: Workspace, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())
     world.write(".env", f"{SETTINGS}FLEET_STORE_URL={url}\n")
     plane = world.up(until="Try:")

@@ -4,11 +4,11 @@ import signal
 
 import pytest
 
-from tests.acceptance.cli.world import World, eventually
+from tests.acceptance.cli.world import Workspace, eventually
 
 
 @pytest.mark.deep
-def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> None:
+def test_an_override_is_set_survives_the_plane_and_is_cleared(world: Workspace) -> None:
     plane = world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
     assert world.run("override").lines == ["no active overrides"]
@@ -44,7 +44,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: World) -> N
 
 
 @pytest.mark.deep
-def test_invalid_input_is_refused_with_the_expected_form(world: World) -> None:
+def test_invalid_input_is_refused_with_the_expected_form(world: Workspace) -> None:
     world.up(until="Try:")
     eventually(lambda: len(world.pids("web")) == 2)
     for words, code, says in (

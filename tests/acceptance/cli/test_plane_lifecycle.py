@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.acceptance.cli.world import PATIENCE_S, Running, World, eventually, world_in
+from tests.acceptance.cli.world import PATIENCE_S, Running, Workspace, eventually, world_in
 
 
 @pytest.fixture(scope="module")
-def shared_world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def shared_world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Workspace]:
     """A world whose plane runs; its tests disturb nothing that another one needs."""
     with world_in(tmp_path_factory.mktemp("shared")) as made:
         made.up(until="Try:")
@@ -19,24 +19,24 @@ def shared_world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 
 
 @pytest.fixture
-def shared(shared_world: World) -> World:
+def shared(shared_world: Workspace) -> Workspace:
     """The shared world, once the previous test's repairs have settled."""
     eventually(lambda: _in_sync(shared_world))
     return shared_world
 
 
-def _in_sync(world: World) -> bool:
+def _in_sync(world: Workspace) -> bool:
     web = world.ask("/services/web")
     current = {replica["pid"] for replica in web["instances"]} == set(world.pids("web"))
     return current and web["open_action"] is None and web["reason"] == "as declared"
 
 
 @pytest.fixture
-def plane(shared: World) -> Running:
+def plane(shared: Workspace) -> Running:
     return shared.planes[0]
 
 
-def test_up_starts_the_fleet_from_nothing_and_says_so(shared: World, plane: Running) -> None:
+def test_up_starts_the_fleet_from_nothing_and_says_so(shared: Workspace, plane: Running) -> None:
     world = shared
     lines = plane.text.splitlines()
     assert lines[0].startswith("fleetwarden 0.")
@@ -51,7 +51,7 @@ def test_up_starts_the_fleet_from_nothing_and_says_so(shared: World, plane: Runn
     assert status.lines[0].endswith("nothing frozen")
 
 
-def test_everything_it_says_to_try_works_as_printed(shared: World, plane: Running) -> None:
+def test_everything_it_says_to_try_works_as_printed(shared: Workspace, plane: Running) -> None:
     world = shared
     tries = plane.tries()
     assert len(tries) == 5
@@ -65,7 +65,7 @@ def test_everything_it_says_to_try_works_as_printed(shared: World, plane: Runnin
 
 
 @pytest.mark.smoke
-def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_accounts_for(shared: World) -> None:
+def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_accounts_for(shared: Workspace) -> None:
     world = shared
     done = world.json("executions", "--target", "web", "--kind", "restart_service")["items"]
     killed = int(world.run("status", "web", "--pid", "0").out)
@@ -84,7 +84,7 @@ def test_a_killed_replica_comes_back_by_one_governed_action_that_explain_account
 
 
 @pytest.mark.deep
-def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
+def test_every_id_that_is_printed_can_be_given_back(shared: Workspace) -> None:
     world = shared
     for topic in ("decisions", "executions", "actions", "reports", "journal"):
         listed = world.run(topic)
@@ -101,7 +101,7 @@ def test_every_id_that_is_printed_can_be_given_back(shared: World) -> None:
     assert world.run("decisions", "show", "X-1").code == 2
 
 
-def test_json_output_equals_the_http_response(shared: World) -> None:
+def test_json_output_equals_the_http_response(shared: Workspace) -> None:
     for words, path in (
         (["decisions"], "/decisions"),
         (["executions", "show", "X-1"], "/executions/X-1"),
@@ -120,14 +120,14 @@ def _still(value: object) -> object:
     return [_still(one) for one in value] if isinstance(value, list) else value
 
 
-def test_a_second_plane_on_the_same_data_is_refused_and_names_the_first(shared: World, plane: Running) -> None:
+def test_a_second_plane_on_the_same_data_is_refused_and_names_the_first(shared: Workspace, plane: Running) -> None:
     second = shared.run("up")
     assert second.code == 2
     assert f"process {plane.process.pid}" in second.err
     assert plane.url in second.err
 
 
-def test_a_port_in_use_is_refused_before_anything_is_done(world: World) -> None:
+def test_a_port_in_use_is_refused_before_anything_is_done(world: Workspace) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
         ran = world.run("up", "--port", port)
@@ -139,7 +139,7 @@ def test_a_port_in_use_is_refused_before_anything_is_done(world: World) -> None:
     assert not list(world.folder.rglob("admin.token")), "a token that was made and never shown is lost"
 
 
-def test_ctrl_c_leaves_the_services_running_and_the_next_plane_takes_them_over(world: World) -> None:
+def test_ctrl_c_leaves_the_services_running_and_the_next_plane_takes_them_over(world: Workspace) -> None:
     plane = world.up(until="Try:")
     before = world.pids("web")
     assert plane.ends(signal.SIGINT) == 0
@@ -153,7 +153,7 @@ def test_ctrl_c_leaves_the_services_running_and_the_next_plane_takes_them_over(w
 
 
 @pytest.mark.deep
-def test_a_second_ctrl_c_does_not_wait(world: World) -> None:
+def test_a_second_ctrl_c_does_not_wait(world: Workspace) -> None:
     stubborn = 'sh, -c, "trap : TERM; while true; do sleep 1; done"'
     registry = "version: 1\nservices:\n  - {name: mule, %sprocess: {command: [" + stubborn + "], stop_grace_s: 60}}\n"
     world.write("fleet.yml", registry.replace("%s", ""))
@@ -166,7 +166,7 @@ def test_a_second_ctrl_c_does_not_wait(world: World) -> None:
     assert "ended at once" in plane.text
 
 
-def test_a_killed_plane_does_not_block_the_next_start(world: World) -> None:
+def test_a_killed_plane_does_not_block_the_next_start(world: Workspace) -> None:
     plane = world.up(until="Try:")
     before = world.pids("web")
     assert plane.ends(signal.SIGKILL) == -signal.SIGKILL
@@ -177,7 +177,7 @@ def test_a_killed_plane_does_not_block_the_next_start(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_down_ends_the_plane_and_with_services_also_them(world: World) -> None:
+def test_down_ends_the_plane_and_with_services_also_them(world: Workspace) -> None:
     plane = world.up(until="Try:")
     ended = world.run("down")
     assert ended.code == 0
@@ -194,7 +194,7 @@ def test_down_ends_the_plane_and_with_services_also_them(world: World) -> None:
     assert sorted(one["target"] for one in stops) == ["web", "worker"]
 
 
-def test_services_that_a_plane_left_are_stopped_without_one(world: World) -> None:
+def test_services_that_a_plane_left_are_stopped_without_one(world: Workspace) -> None:
     world.up(until="Try:").ends(signal.SIGTERM)
     assert len(world.pids("web")) == 2
     ended = world.run("down", "--services")
@@ -204,7 +204,7 @@ def test_services_that_a_plane_left_are_stopped_without_one(world: World) -> Non
     assert world.run("down", "--services").lines[-1] == "nothing runs here"
 
 
-def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world: World) -> None:
+def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world: Workspace) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("POLL_S=0.3", "POLL_S=3600"))
     plane = world.up(until="Try:")
     world.write("policy.yml", "version: 1\nrules:\n  - {kind: restart_service, teir: auto}\n")
@@ -218,7 +218,7 @@ def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world
     assert told in world.run("status").out
 
 
-def test_a_dry_run_says_would_everywhere(world: World) -> None:
+def test_a_dry_run_says_would_everywhere(world: Workspace) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("FLEET_ACTUATOR=process\n", ""))
     plane = world.up(until="Try:")
     assert "acting on: nothing (dry run)" in plane.text
@@ -234,7 +234,7 @@ def test_a_dry_run_says_would_everywhere(world: World) -> None:
     assert plane.text.splitlines()[-1] == "the plane has ended"
 
 
-def test_a_reconciler_that_is_off_and_a_scaling_block_that_nothing_consumes_are_named(world: World) -> None:
+def test_a_reconciler_that_is_off_and_a_scaling_block_that_nothing_consumes_are_named(world: Workspace) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("FLEET_RECONCILER=true", "FLEET_RECONCILER=false"))
     world.write("fleet.yml", REGISTRY_WITH_SCALING)
     world.up()
@@ -254,7 +254,7 @@ services:
 
 
 @pytest.mark.deep
-def test_up_lists_thirty_services_and_summarises_the_rest(world: World) -> None:
+def test_up_lists_thirty_services_and_summarises_the_rest(world: Workspace) -> None:
     entries = "".join(f"  - {{name: s{number}, process: {{command: [sleep, '1000']}}}}\n" for number in range(32))
     world.write("fleet.yml", f"version: 1\nservices:\n{entries}")
     screen = world.up().text

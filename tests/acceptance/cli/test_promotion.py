@@ -11,7 +11,7 @@ import pytest
 
 from fleetwarden.domain.errors import Misconfigured, Refused, Retryable
 from fleetwarden.promotion import ActionsOverHttp, GovernedAutoMerger, MergeState
-from tests.acceptance.cli.world import World
+from tests.acceptance.cli.world import Workspace
 
 
 class Page(BaseHTTPRequestHandler):
@@ -40,7 +40,7 @@ def page() -> Iterator[str]:
 
 
 @pytest.mark.deep
-def test_a_pipeline_merges_after_approval(world: World) -> None:
+def test_a_pipeline_merges_after_approval(world: Workspace) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
     made: list[Any] = []
@@ -64,7 +64,7 @@ def test_a_pipeline_merges_after_approval(world: World) -> None:
     assert "executed" in shown.out
 
 
-def test_an_invalid_response_never_counts_as_approval(world: World) -> None:
+def test_an_invalid_response_never_counts_as_approval(world: Workspace) -> None:
     plane = world.up()
     none = GovernedAutoMerger(ActionsOverHttp(plane.url, "fw_wrong"), lambda *_: pytest.fail("merged"))
     told = none.promote("model-7", {}, reason="tests are green")
@@ -81,7 +81,7 @@ def test_an_invalid_response_never_counts_as_approval(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
+def test_unusable_input_is_refused_with_a_reason(world: Workspace) -> None:
     plane = world.up()
     secret = world.run("token", "create", "pipeline", "--role", "operator").lines[1].strip()
     way = ActionsOverHttp(plane.url, secret)
@@ -96,7 +96,7 @@ def test_unusable_input_is_refused_with_a_reason(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_a_person_claims_and_reports_at_a_terminal(world: World) -> None:
+def test_a_person_claims_and_reports_at_a_terminal(world: Workspace) -> None:
     world.up()
     own = ("--token", world.run("token", "create", "bob", "--role", "operator").lines[1].strip())
     asked = world.json("action", "propose", "cut_over", "dns", "--own", "--reason", "the move", "--json", *own)

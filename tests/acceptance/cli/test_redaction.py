@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.cli.world import SETTINGS, World, eventually
+from tests.acceptance.cli.world import SETTINGS, Workspace, eventually
 from tests.postgresql import Cluster
 
 ADMIN = "canary-admin-0123456789"
@@ -23,7 +23,7 @@ def answer(url: str, path: str, token: str) -> str:
 
 
 @pytest.mark.needs("postgresql")
-def test_a_canary_shows_nowhere(world: World, postgresql: Cluster) -> None:
+def test_a_canary_shows_nowhere(world: Workspace, postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database()).replace("postgres@", f"postgres:{PASSWORD}@")
     secrets = world.folder / "secrets"
     secrets.mkdir()

@@ -5,11 +5,11 @@ import re
 import pytest
 
 from tests.acceptance.cli.test_examples import bring
-from tests.acceptance.cli.world import Ran, World, eventually
+from tests.acceptance.cli.world import Ran, Workspace, eventually
 from tests.manual_parts import ROOT, Part
 
 
-def configure(world: World, page: str) -> None:
+def configure(world: Workspace, page: str) -> None:
     """Write the files that a how-to page shows: indented blocks that begin with the file's name in a comment."""
     text = Part(f"docs/how-to/{page}").read_text()
     found = re.findall(r"^( +)# (\S+)\n((?:\1.*\n)+)", text, re.MULTILINE)
@@ -22,7 +22,7 @@ def configure(world: World, page: str) -> None:
         world.write(name, body)
 
 
-def tokens(world: World, text: str) -> dict[str, str]:
+def tokens(world: Workspace, text: str) -> dict[str, str]:
     """Make every token that a page makes; secrets by name."""
     made = {}
     for line in re.findall(r"^ +(?:\$ )?fleetwarden (token create .*)$", text, re.MULTILINE):
@@ -31,12 +31,12 @@ def tokens(world: World, text: str) -> dict[str, str]:
     return made
 
 
-def as_(world: World, secret: str, *words: str) -> Ran:
+def as_(world: Workspace, secret: str, *words: str) -> Ran:
     return world.run(*words, FLEET_TOKEN=secret)
 
 
 @pytest.mark.deep
-def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
+def test_one_person_runs_a_fleet_from_the_page_alone(world: Workspace) -> None:
     configure(world, "write-a-policy.md#run-a-fleet-alone")
     assert world.run("policy", "check").code == 0
     world.up()
@@ -54,7 +54,7 @@ def test_one_person_runs_a_fleet_from_the_page_alone(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_two_teams_each_answer_for_their_own(world: World) -> None:
+def test_two_teams_each_answer_for_their_own(world: Workspace) -> None:
     bring(world, "03-two-teams")
     readme = (ROOT / "examples" / "03-two-teams" / "README.md").read_text(encoding="utf-8")
     assert world.run("policy", "check").code == 0
@@ -99,7 +99,7 @@ def test_two_teams_each_answer_for_their_own(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_the_page_about_two_teams_configures_them(world: World) -> None:
+def test_the_page_about_two_teams_configures_them(world: Workspace) -> None:
     configure(world, "tokens.md#set-up-teams-and-approvers")
     assert world.run("policy", "check").code == 0
     world.up()
@@ -113,7 +113,7 @@ def test_the_page_about_two_teams_configures_them(world: World) -> None:
 
 
 @pytest.mark.deep
-def test_waiting_ends_with_the_outcome_and_a_repeated_key_changes_nothing(world: World) -> None:
+def test_waiting_ends_with_the_outcome_and_a_repeated_key_changes_nothing(world: Workspace) -> None:
     world.up()
     eventually(lambda: world.ask("/status")["services_by_status"]["up"] == 2)
     words = ("action", "propose", "restart_service", "worker", "--reason", "stuck", "--wait", "--key", "k-1")

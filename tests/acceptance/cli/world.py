@@ -97,7 +97,7 @@ class Running:
         return self.process.wait(PATIENCE_S)
 
 
-class World:
+class Workspace:
     """A folder, its settings, and a shell."""
 
     def __init__(self, folder: Path) -> None:
@@ -223,8 +223,8 @@ class World:
 
 
 @contextmanager
-def world_in(folder: Path) -> Iterator[World]:
-    made = World(folder)
+def world_in(folder: Path) -> Iterator[Workspace]:
+    made = Workspace(folder)
     try:
         yield made
     finally:

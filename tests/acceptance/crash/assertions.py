@@ -4,12 +4,12 @@ import pytest
 
 from tests.acceptance.crash.audit import audit, gather
 from tests.acceptance.crash.scenarios import Scenario
-from tests.acceptance.crash.world import World
+from tests.acceptance.crash.world import CrashSite
 
 __all__ = ["checked"]
 
 
-def checked(world: World, scenario: Scenario) -> None:
+def checked(world: CrashSite, scenario: Scenario) -> None:
     """Assert that the auditor finds no violations."""
     found = audit(gather(world, scenario.declared, **scenario.facts))
     if found:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from tests.acceptance.crash import audit_remedies as remedies
 
 if TYPE_CHECKING:
-    from tests.acceptance.crash.world import World
+    from tests.acceptance.crash.world import CrashSite
 
 __all__ = ["RULES", "Facts", "audit", "gather"]
 
@@ -89,7 +89,7 @@ class Facts:
         object.__setattr__(self, "by_key", {row["key"]: row for row in self.tables["outbox"]})
 
 
-def gather(world: World, declared: Mapping[str, int], **more: Any) -> Facts:
+def gather(world: CrashSite, declared: Mapping[str, int], **more: Any) -> Facts:
     """Collect the facts of a world."""
     world.settle()
     tables = {}

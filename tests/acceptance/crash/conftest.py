@@ -8,9 +8,9 @@ import pytest
 
 from tests.acceptance.crash import world as worlds
 from tests.acceptance.crash.databases import PostgresqlDatabase, SqliteDatabase
-from tests.acceptance.crash.world import Server, World
+from tests.acceptance.crash.world import CrashSite, Server
 
-MakeWorld = Callable[..., World]
+MakeWorld = Callable[..., CrashSite]
 
 
 @pytest.fixture(scope="session")
@@ -40,7 +40,7 @@ def make_world(
     """`make_world("sqlite" | "postgresql", **settings)`; its processes are stopped after the test."""
     with ExitStack() as stack:
 
-        def make(kind: str, **settings: str) -> World:
+        def make(kind: str, **settings: str) -> CrashSite:
             folder = tmp_path / f"w{len(list(tmp_path.iterdir()))}"
             folder.mkdir()
             database: SqliteDatabase | PostgresqlDatabase
@@ -50,7 +50,7 @@ def make_world(
                 database = emptied.pop()
             else:
                 database = PostgresqlDatabase(request.getfixturevalue("postgresql_url"), emptied)
-            world = World(folder, database, plane_server, settings)
+            world = CrashSite(folder, database, plane_server, settings)
             stack.callback(world.close)
             return world
 

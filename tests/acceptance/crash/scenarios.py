@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from tests.acceptance.crash.world import AUTO, Service, World, registry
+from tests.acceptance.crash.world import AUTO, CrashSite, Service, registry
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -52,7 +52,7 @@ class Scenario:
     """
 
     name: str
-    steps: Callable[[World], Steps]
+    steps: Callable[[CrashSite], Steps]
     declared: Mapping[str, int]
     passes: tuple[str, ...]
     expects: Mapping[str, int]
@@ -63,60 +63,60 @@ class Scenario:
     facts: Mapping[str, Any] = field(default_factory=dict)
 
 
-def stage(scenario: Scenario, world: World) -> Steps:
+def stage(scenario: Scenario, world: CrashSite) -> Steps:
     """Write the initial configuration, and return the steps."""
     world.declare(*scenario.stage)
     world.write("policy.yml", scenario.policy)
     return scenario.steps(world)
 
 
-def _text(world: World, *services: Service) -> str:
+def _text(world: CrashSite, *services: Service) -> str:
     return registry(world.starts_file, services)
 
 
-def _first_start(world: World) -> Steps:
+def _first_start(world: CrashSite) -> Steps:
     return [["settle"]]
 
 
-def _lost_replica(world: World) -> Steps:
+def _lost_replica(world: CrashSite) -> Steps:
     return [["settle"], ["arm"], ["lose", "shop", 1], ["settle"]]
 
 
-def _all_lost(world: World) -> Steps:
+def _all_lost(world: CrashSite) -> Steps:
     return [["settle"], ["arm"], ["lose", "shop", 0], ["lose", "shop", 1], ["settle"]]
 
 
-def _sick_replica(world: World) -> Steps:
+def _sick_replica(world: CrashSite) -> Steps:
     return [["settle"], ["age"], ["arm"], ["sicken", 1], ["settle"]]
 
 
-def _all_sick(world: World) -> Steps:
+def _all_sick(world: CrashSite) -> Steps:
     """Losing all replicas causes one rolling restart of the whole service."""
     return [["settle"], ["age"], ["arm"], ["sicken", 0], ["sicken", 1], ["settle"]]
 
 
-def _scale_up(world: World) -> Steps:
+def _scale_up(world: CrashSite) -> Steps:
     more = _text(world, Service("shop", 4), QUEUE)
     return [["settle"], ["arm"], ["write", "fleet.yml", more], ["settle"]]
 
 
-def _scale_down(world: World) -> Steps:
+def _scale_down(world: CrashSite) -> Steps:
     fewer = _text(world, Service("shop", 2, stubborn=True))
     return [["settle"], ["arm"], ["write", "fleet.yml", fewer], ["settle"]]
 
 
-def _stop(world: World) -> Steps:
+def _stop(world: CrashSite) -> Steps:
     stopped = _text(world, SHOP, Service("queue", desired="stopped", stubborn=True))
     return [["settle"], ["arm"], ["write", "fleet.yml", stopped], ["settle"]]
 
 
-def _stop_of_the_willing(world: World) -> Steps:
+def _stop_of_the_willing(world: CrashSite) -> Steps:
     """The instances exit on SIGTERM, whether or not a plane is running."""
     stopped = _text(world, Service("shop", 3, desired="stopped"))
     return [["settle"], ["arm"], ["write", "fleet.yml", stopped], ["settle"]]
 
 
-def _stop_and_start(world: World) -> Steps:
+def _stop_and_start(world: CrashSite) -> Steps:
     stopped = _text(world, Service("shop", 2, desired="stopped"), QUEUE)
     started = _text(world, SHOP, QUEUE)
     return [
@@ -129,13 +129,13 @@ def _stop_and_start(world: World) -> Steps:
     ]
 
 
-def _deploy(world: World) -> Steps:
+def _deploy(world: CrashSite) -> Steps:
     """A rolling deploy from one version to the next."""
     newer = _text(world, Service("shop", 2, version="1.1"))
     return [["settle"], ["arm"], ["write", "fleet.yml", newer], ["settle"]]
 
 
-def _deploy_that_starts_first(world: World) -> Steps:
+def _deploy_that_starts_first(world: CrashSite) -> Steps:
     """The old copies ignore SIGTERM."""
     newer = _text(world, Service("shop", 2, version="1.1", stubborn=True, rollout=FIRST))
     return [["settle"], ["arm"], ["write", "fleet.yml", newer], ["settle"]]
@@ -145,20 +145,20 @@ GRANT: Steps = [["grant"], ["settle"]]
 ANSWER = [*GRANT, *GRANT]  # a granted action that a crash prevented is proposed and granted again
 
 
-def _approval(world: World) -> Steps:
+def _approval(world: CrashSite) -> Steps:
     return [["settle"], *GRANT, ["arm"], ["lose", "shop", 1], ["settle"], *ANSWER]
 
 
-def _approval_rejected(world: World) -> Steps:
+def _approval_rejected(world: CrashSite) -> Steps:
     """The approval is rejected; the next pass proposes again, and that one is granted."""
     return [["settle"], *GRANT, ["arm"], ["lose", "shop", 1], ["settle"], ["reject"], ["settle"], *ANSWER]
 
 
-def _approval_expires(world: World) -> Steps:
+def _approval_expires(world: CrashSite) -> Steps:
     return [["settle"], *GRANT, ["arm"], ["lose", "shop", 1], ["settle"], ["advance", 700], ["settle"], *ANSWER]
 
 
-def _frozen_before_the_fence(world: World) -> Steps:
+def _frozen_before_the_fence(world: CrashSite) -> Steps:
     return [
         ["settle"],
         ["arm"],
@@ -171,7 +171,7 @@ def _frozen_before_the_fence(world: World) -> Steps:
     ]
 
 
-def _frozen_during_the_call(world: World) -> Steps:
+def _frozen_during_the_call(world: CrashSite) -> Steps:
     return [
         ["settle"],
         ["arm"],
@@ -183,7 +183,7 @@ def _frozen_during_the_call(world: World) -> Steps:
     ]
 
 
-def _frozen_by_a_file(world: World) -> Steps:
+def _frozen_by_a_file(world: CrashSite) -> Steps:
     """FREEZE appears between the fence and the call: the call is skipped, and nothing else starts."""
     return [
         ["settle"],
@@ -196,11 +196,11 @@ def _frozen_by_a_file(world: World) -> Steps:
     ]
 
 
-def _dry_run(world: World) -> Steps:
+def _dry_run(world: CrashSite) -> Steps:
     return [["settle"]]
 
 
-def _not_found(world: World, broken: str = "no-such-command") -> Steps:
+def _not_found(world: CrashSite, broken: str = "no-such-command") -> Steps:
     """The command is gone when a replica is lost; once it is back, and the budget too, the replica is repaired."""
     world.declare(Service("shop", 2, command="./shell"), QUEUE)
     return [
@@ -218,7 +218,7 @@ def _not_found(world: World, broken: str = "no-such-command") -> Steps:
     ]
 
 
-def _cannot_run(world: World) -> Steps:
+def _cannot_run(world: CrashSite) -> Steps:
     """As above, with a file that looks like a command until it is run: its slot is marked as failed."""
     script: Path = world.folder / "broken-command"
     script.write_text("#!/no/such/interpreter\n", encoding="ascii")

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from tests.acceptance.crash.scenarios import SPAWNED, STEPPED, STOPPED, Scenario, Steps
-from tests.acceptance.crash.world import AUTO, Service, World, registry
+from tests.acceptance.crash.world import AUTO, CrashSite, Service, registry
 
 __all__ = ["STORIES", "Story"]
 
@@ -36,7 +36,7 @@ class Story(Scenario):
     deaths: tuple[str, ...] = ()
 
 
-def _alert(world: World) -> Steps:
+def _alert(world: CrashSite) -> Steps:
     """Only the playbook repairs. A restart that a crash prevented is escalated to an operator."""
     started_at = datetime.now(UTC).isoformat()
     to_the_end = [*WATCHED, "supervision"]  # without a reconciler, health depends on this pass
@@ -53,7 +53,7 @@ def _alert(world: World) -> Steps:
     ]
 
 
-def _remedy(world: World, decide: dict[str, Any], *, helps: bool, before: Steps) -> Steps:
+def _remedy(world: CrashSite, decide: dict[str, Any], *, helps: bool, before: Steps) -> Steps:
     """A healthy service has an alert. An operator grants what needs approval, and the alert resolves or stays."""
     steps = [{"decide": decide}, "act", {"resolved": 1200}, {"notify": {"text": "it did not help", "when": "failed"}}]
     world.write("playbooks.yml", json.dumps({"playbooks": [{"name": "remedy", "on": ["generic"], "steps": steps}]}))
@@ -63,7 +63,7 @@ def _remedy(world: World, decide: dict[str, Any], *, helps: bool, before: Steps)
     return [WATCHED, *before, ["arm"], ["alert", "shop", started_at], a_while, ["grant"], a_while, *ending, WATCHED]
 
 
-def _rollback_remedy(world: World) -> Steps:
+def _rollback_remedy(world: CrashSite) -> Steps:
     released: Steps = [
         ["write", "fleet.yml", registry(world.starts_file, [Service("shop", 2, version="1.1")])],
         WATCHED,
@@ -71,17 +71,17 @@ def _rollback_remedy(world: World) -> Steps:
     return _remedy(world, {"action": "rollback_service", "released_within_s": 3600}, helps=True, before=released)
 
 
-def _restart_remedy(world: World) -> Steps:
+def _restart_remedy(world: CrashSite) -> Steps:
     return _remedy(world, {"action": "restart_service", "ready": True}, helps=False, before=[])
 
 
-def _scale_remedy(world: World) -> Steps:
+def _scale_remedy(world: CrashSite) -> Steps:
     """The service has its declared count again once the minimum has expired."""
     steps = _remedy(world, {"action": "scale_service", "add": 2, "for_s": 3600}, helps=True, before=[])
     return [*steps, ["advance", 3700], WATCHED]
 
 
-def _failing_deploy(world: World) -> Steps:
+def _failing_deploy(world: CrashSite) -> Steps:
     """1.0 has been verified; 1.1 comes up, and goes down once its watch is past its grace period."""
     newer = registry(world.starts_file, [Service("shop", 2, version="1.1")])
     return [
@@ -97,7 +97,7 @@ def _failing_deploy(world: World) -> Steps:
     ]
 
 
-def _outside(world: World) -> Steps:
+def _outside(world: CrashSite) -> Steps:
     """One result is reported in time, and the other after its outcome has become unknown."""
     steps: Steps = [["settle"], ["arm"]]
     for target in ("model-7", "model-8"):
@@ -108,7 +108,7 @@ def _outside(world: World) -> Steps:
     return [*steps, ["settle"]]
 
 
-def _load(world: World) -> Steps:
+def _load(world: CrashSite) -> Steps:
     """Four times one replica's target load, pushed twice in case a kill prevents the first response."""
     world.write("signals.yml", SIGNALS)
     grown: list[Any] = ["settle", 600.0, "fleet_autoscaler", "deploy_watch"]

@@ -12,7 +12,7 @@ from tests.acceptance.crash import audit_remedies as remedies
 from tests.acceptance.crash.audit import RULES, Facts, audit, gather
 from tests.acceptance.crash.databases import SqliteDatabase
 from tests.acceptance.crash.scenarios import SCENARIOS, stage
-from tests.acceptance.crash.world import Server, World
+from tests.acceptance.crash.world import CrashSite, Server
 
 Plant = Callable[["Plot"], None]
 
@@ -53,7 +53,7 @@ class Plot:
 def history(tmp_path_factory: pytest.TempPathFactory, plane_server: Server) -> Iterator[Facts]:
     """A replica was lost, its restart granted; the plane died after the effect; then came a freeze and its end."""
     folder: Path = tmp_path_factory.mktemp("auditor") / "world"
-    world = World(folder, SqliteDatabase(folder / "data" / "fleet.db"), plane_server)
+    world = CrashSite(folder, SqliteDatabase(folder / "data" / "fleet.db"), plane_server)
     try:
         scenario = next(scenario for scenario in SCENARIOS if scenario.name == "approval")
         steps = [*stage(scenario, world), ["freeze"], ["settle", 0], ["thaw"]]

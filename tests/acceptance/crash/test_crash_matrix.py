@@ -15,7 +15,7 @@ from tests.acceptance.crash.assertions import checked
 from tests.acceptance.crash.audit import gather
 from tests.acceptance.crash.depth import FULL, KINDS, TWICE, on
 from tests.acceptance.crash.scenarios import ANYWHERE, SCENARIOS, Scenario, stage
-from tests.acceptance.crash.world import NeverCame, World
+from tests.acceptance.crash.world import CrashSite, NeverCame
 
 POLLED = ("admit", "step_fence")  # repeated while the plane waits, so their count differs between runs
 
@@ -89,7 +89,9 @@ def on_databases() -> list[object]:
 
 
 @pytest.mark.parametrize("case", parameters(cases_of_this_depth()))
-def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(case: Case, make_world: Callable[..., World]) -> None:
+def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(
+    case: Case, make_world: Callable[..., CrashSite]
+) -> None:
     world = make_world(case.database, **case.scenario.settings)
     world.run_on(stage(case.scenario, world), [*case.scenario.kills, case.kill, None])
     checked(world, case.scenario)
@@ -98,7 +100,7 @@ def test_a_kill_at_any_step_neither_loses_nor_repeats_an_action(case: Case, make
 @pytest.mark.deep
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
 def test_every_step_of_a_scenario_is_a_kill_point(
-    scenario: Scenario, database: str, make_world: Callable[..., World]
+    scenario: Scenario, database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     world = make_world(database, **scenario.settings)
     world.run_on(stage(scenario, world), [*scenario.kills, None])
@@ -114,7 +116,7 @@ def test_every_step_of_a_scenario_is_a_kill_point(
 @pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "database"), on_databases())
 def test_a_plane_survives_a_kill_at_every_later_occurrence_of_a_step(
-    scenario: Scenario, database: str, make_world: Callable[..., World]
+    scenario: Scenario, database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     calm = make_world(database, **scenario.settings)
     calm.run_on(stage(scenario, calm), [*scenario.kills, None])

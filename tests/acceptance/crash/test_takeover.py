@@ -9,7 +9,7 @@ import pytest
 from tests.acceptance.crash.audit import audit, gather
 from tests.acceptance.crash.depth import ON_BOTH, ON_BOTH_IN_FULL
 from tests.acceptance.crash.scenarios import ASKING, QUEUE, SCENARIOS, SHOP, Steps, stage
-from tests.acceptance.crash.world import AUTO, World
+from tests.acceptance.crash.world import AUTO, CrashSite
 
 AT_ONCE = {
     "lost replica": ("admit.after#1", "commit_1.before#1", "call.after#1", "commit_2.before#1", "commit_2.after#1"),
@@ -26,22 +26,22 @@ IMPATIENT: Steps = [["settle", 0.0]]
 PATIENT: Steps = [["settle"]]
 
 
-def slots(world: World) -> list[tuple[str, int]]:
+def slots(world: CrashSite) -> list[tuple[str, int]]:
     return [(instance.service, instance.index) for instance in world.living()]
 
 
-def outbox(world: World) -> list[str]:
+def outbox(world: CrashSite) -> list[str]:
     """The state of each action, oldest first."""
     return [row["state"] for row in world.database.rows("SELECT state FROM outbox ORDER BY seq")]
 
 
-def approvals(world: World) -> list[str]:
+def approvals(world: CrashSite) -> list[str]:
     return [row["status"] for row in world.database.rows("SELECT status FROM approvals ORDER BY seq")]
 
 
 @pytest.mark.parametrize(("story", "kill"), [(story, kill) for story, kills in AT_ONCE.items() for kill in kills])
 def test_on_sqlite_the_leases_of_a_dead_plane_are_free_at_once(
-    story: str, kill: str, make_world: Callable[..., World]
+    story: str, kill: str, make_world: Callable[..., CrashSite]
 ) -> None:
     scenario = next(scenario for scenario in SCENARIOS if scenario.name == story)
     world = make_world("sqlite")
@@ -55,7 +55,7 @@ def test_on_sqlite_the_leases_of_a_dead_plane_are_free_at_once(
 
 @ON_BOTH
 def test_an_action_that_may_still_take_effect_is_neither_repeated_nor_failed(
-    database: str, make_world: Callable[..., World]
+    database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     world = make_world(database)
     world.declare(SHOP, QUEUE)
@@ -69,7 +69,7 @@ def test_an_action_that_may_still_take_effect_is_neither_repeated_nor_failed(
     assert audit(gather(world, {"shop": 2, "queue": 1})) == []
 
 
-def killed_in_a_granted_restart(world: World, kill: str) -> int:
+def killed_in_a_granted_restart(world: CrashSite, kill: str) -> int:
     """Kill the plane during a granted restart, and return the action's number.
 
     The service is then removed from the registry, so that no observation can settle the action.
@@ -84,7 +84,7 @@ def killed_in_a_granted_restart(world: World, kill: str) -> int:
     return newest
 
 
-def command(world: World, *words: str) -> subprocess.CompletedProcess[str]:
+def command(world: CrashSite, *words: str) -> subprocess.CompletedProcess[str]:
     """A command of the product, while no plane runs."""
     process = world.command(*words)
     output, _ = process.communicate(timeout=60)
@@ -93,7 +93,7 @@ def command(world: World, *words: str) -> subprocess.CompletedProcess[str]:
 
 @ON_BOTH_IN_FULL
 @pytest.mark.deep
-def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: Callable[..., World]) -> None:
+def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: Callable[..., CrashSite]) -> None:
     world = make_world(database)
     action = killed_in_a_granted_restart(world, "call.after#1")
     world.run(PATIENT)
@@ -112,7 +112,7 @@ def test_an_operator_settles_an_action_as_succeeded(database: str, make_world: C
 
 
 @ON_BOTH_IN_FULL
-def test_an_operator_settles_an_action_as_failed(database: str, make_world: Callable[..., World]) -> None:
+def test_an_operator_settles_an_action_as_failed(database: str, make_world: Callable[..., CrashSite]) -> None:
     world = make_world(database)
     action = killed_in_a_granted_restart(world, "call.before#1")
     early = command(world, "recover", "settle", f"X-{action}", "--as", "failed", "--reason", "nothing runs")
@@ -125,7 +125,7 @@ def test_an_operator_settles_an_action_as_failed(database: str, make_world: Call
     assert audit(gather(world, {"shop": 2, "queue": 1}, persons=frozenset({action}))) == []
 
 
-def test_an_operator_cannot_settle_as_failed_before_the_horizon(make_world: Callable[..., World]) -> None:
+def test_an_operator_cannot_settle_as_failed_before_the_horizon(make_world: Callable[..., CrashSite]) -> None:
     world = make_world("sqlite", FLEET_FENCE_GAP_MAX_S="60", FLEET_LEASE_TTL_S="90")  # it may land for over a minute
     action = killed_in_a_granted_restart(world, "call.before#1")
     world.run([["mark"]])
@@ -137,7 +137,7 @@ def test_an_operator_cannot_settle_as_failed_before_the_horizon(make_world: Call
 
 @ON_BOTH
 def test_a_freeze_names_what_is_in_flight_and_outlives_the_plane(
-    database: str, make_world: Callable[..., World]
+    database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     world = make_world(database)
     world.declare(SHOP, QUEUE)
@@ -155,7 +155,7 @@ def test_a_freeze_names_what_is_in_flight_and_outlives_the_plane(
 
 @ON_BOTH
 def test_an_authorisation_that_expired_while_no_plane_ran_releases_its_budget(
-    database: str, make_world: Callable[..., World]
+    database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     """The budget has one slot, taken by a repair that never started."""
     world = make_world(database)
@@ -169,7 +169,7 @@ def test_an_authorisation_that_expired_while_no_plane_ran_releases_its_budget(
 
 
 @pytest.mark.parametrize("kill", ["commit_1.before#1", "call.after#1", "commit_2.after#1"])
-def test_a_clock_set_back_while_no_plane_ran_frees_no_budget(kill: str, make_world: Callable[..., World]) -> None:
+def test_a_clock_set_back_while_no_plane_ran_frees_no_budget(kill: str, make_world: Callable[..., CrashSite]) -> None:
     """SQLite has no clock of its own: its time is never less than what the ledger has seen."""
     world = make_world("sqlite")
     world.write("policy.yml", AUTO.replace("max: 3", "max: 1"))

@@ -8,7 +8,7 @@ import pytest
 from tests.acceptance.crash.audit import audit, gather
 from tests.acceptance.crash.depth import KINDS, ON_BOTH_IN_FULL, on
 from tests.acceptance.crash.scenarios import QUEUE, SCENARIOS, stage
-from tests.acceptance.crash.world import Service, World
+from tests.acceptance.crash.world import CrashSite, Service
 
 SHORT = {"FLEET_LEASE_TTL_S": "3", "FLEET_RECONCILER_INTERVAL": "0.3", "FLEET_EXECUTOR_THREADS": "8"}
 DEATHS = (
@@ -33,12 +33,12 @@ def deaths() -> list[object]:
     ]
 
 
-def findings(world: World, declared: dict[str, int]) -> list[str]:
+def findings(world: CrashSite, declared: dict[str, int]) -> list[str]:
     """Audit without the rule that rows are numbered in time order, which holds only for one thread."""
     return [found for found in audit(gather(world, declared)) if not found.startswith("time_never_goes_back")]
 
 
-def findings_of_up(world: World, declared: dict[str, int]) -> list[str]:
+def findings_of_up(world: CrashSite, declared: dict[str, int]) -> list[str]:
     """As above; a notice of the command goes to its own log, which is not read here."""
     return [found for found in findings(world, declared) if not found.startswith("every_notice_reaches_people")]
 
@@ -46,7 +46,7 @@ def findings_of_up(world: World, declared: dict[str, int]) -> list[str]:
 @pytest.mark.slow
 @pytest.mark.parametrize(("story", "kill", "database"), deaths())
 def test_killing_a_threaded_plane_neither_loses_nor_repeats_an_action(
-    story: str, kill: str, database: str, make_world: Callable[..., World]
+    story: str, kill: str, database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     scenario = next(scenario for scenario in SCENARIOS if scenario.name == story)
     world = make_world(database, **SHORT)
@@ -56,7 +56,7 @@ def test_killing_a_threaded_plane_neither_loses_nor_repeats_an_action(
     assert findings(world, dict(scenario.declared)) == []
 
 
-def avenging(world: World) -> Service:
+def avenging(world: CrashSite) -> Service:
     """A replica that kills the plane named in a pid file at startup, usually before its own start is recorded."""
     note = world.folder / "revenge"
     return Service("shop", 2, first=f'[ -e "{note}" ] && read pid < "{note}" && rm "{note}" && kill -9 $pid; ')
@@ -65,7 +65,7 @@ def avenging(world: World) -> Service:
 @pytest.mark.slow
 @ON_BOTH_IN_FULL
 def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
-    database: str, make_world: Callable[..., World]
+    database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     """A replica kills the `up` process that started it, before the start is recorded."""
     world = make_world(database, **SHORT)
@@ -90,7 +90,7 @@ def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
 @pytest.mark.slow
 @pytest.mark.needs("postgresql")
 @pytest.mark.deep
-def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..., World]) -> None:
+def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..., CrashSite]) -> None:
     """Both share one database and host. The killed plane holds the leases and has just started a replica."""
     world = make_world("postgresql", **SHORT)
     world.declare(avenging(world), QUEUE)
@@ -111,7 +111,7 @@ def test_of_two_planes_one_dies_and_the_other_takes_over(make_world: Callable[..
     assert findings_of_up(world, {"shop": 2, "queue": 1}) == []
 
 
-def settled(world: World) -> bool:
+def settled(world: CrashSite) -> bool:
     """Nothing is open, and the fleet is as declared."""
     rows = world.database.rows("SELECT state FROM outbox")
     return bool(rows) and all(row["state"] == "succeeded" for row in rows) and len(world.living()) == 3

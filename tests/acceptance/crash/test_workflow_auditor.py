@@ -13,7 +13,7 @@ from tests.acceptance.crash.audit_remedies import RULES
 from tests.acceptance.crash.databases import SqliteDatabase
 from tests.acceptance.crash.scenarios import stage
 from tests.acceptance.crash.stories import STORIES, Story
-from tests.acceptance.crash.world import Server, World
+from tests.acceptance.crash.world import CrashSite, Server
 
 Plant = Callable[["Tale"], None]
 
@@ -57,7 +57,7 @@ def tales(tmp_path_factory: pytest.TempPathFactory, plane_server: Server) -> Ite
     try:
         for story in STORIES:
             folder: Path = tmp_path_factory.mktemp("tales") / "world"
-            world = World(folder, SqliteDatabase(folder / "data" / "fleet.db"), plane_server, dict(story.settings))
+            world = CrashSite(folder, SqliteDatabase(folder / "data" / "fleet.db"), plane_server, dict(story.settings))
             worlds.append(world)
             found[story.name] = told(world, story)
         yield found
@@ -66,7 +66,7 @@ def tales(tmp_path_factory: pytest.TempPathFactory, plane_server: Server) -> Ite
             world.close()
 
 
-def told(world: World, story: Story) -> Facts:
+def told(world: CrashSite, story: Story) -> Facts:
     place, _, passing = story.deaths[-1].partition("#")
     world.run_on(stage(story, world), [f"{place}.after#{passing or 1}", None])
     return gather(world, story.declared, **story.facts)

@@ -15,7 +15,7 @@ from tests.acceptance.crash.audit import gather
 from tests.acceptance.crash.depth import FULL, KINDS, on
 from tests.acceptance.crash.scenarios import ANYWHERE, stage
 from tests.acceptance.crash.stories import STORIES, Story
-from tests.acceptance.crash.world import World
+from tests.acceptance.crash.world import CrashSite
 
 SIDES = ("before", "after")
 
@@ -54,7 +54,7 @@ def told_once() -> list[object]:
 
 @pytest.mark.parametrize("death", parameters())
 def test_the_next_plane_resumes_in_the_original_window_and_repeats_nothing(
-    death: Death, make_world: Callable[..., World]
+    death: Death, make_world: Callable[..., CrashSite]
 ) -> None:
     world = make_world(death.database, **death.story.settings)
     world.run_on(stage(death.story, world), [*death.story.kills, death.kill, None])
@@ -63,7 +63,7 @@ def test_the_next_plane_resumes_in_the_original_window_and_repeats_nothing(
 
 @pytest.mark.parametrize(("story", "database"), told_once())
 def test_an_uninterrupted_workflow_passes_its_listed_kill_points(
-    story: Story, database: str, make_world: Callable[..., World]
+    story: Story, database: str, make_world: Callable[..., CrashSite]
 ) -> None:
     world = make_world(database, **story.settings)
     world.run_on(stage(story, world), [None])

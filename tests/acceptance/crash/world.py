@@ -22,7 +22,7 @@ from typing import IO, Any, Protocol
 from tests.acceptance.crash import processes
 from tests.acceptance.crash.processes import Instance
 
-__all__ = ["AUTO", "Database", "Server", "Service", "World", "registry", "server"]
+__all__ = ["AUTO", "CrashSite", "Database", "Server", "Service", "registry", "server"]
 
 ROOT = Path(__file__).resolve().parents[3]
 SETTINGS = {
@@ -154,7 +154,7 @@ def server() -> Iterator[Server]:
 
 
 @dataclass
-class World:
+class CrashSite:
     """A test world. `run` runs steps until they end or the plane is killed.
 
     `killed_in` is the step of the kill, and `kept` holds the database's state after each kill.

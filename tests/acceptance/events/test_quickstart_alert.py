@@ -14,7 +14,7 @@ import pytest
 
 from scripts.components import COMPONENTS
 from tests.acceptance.cli.test_examples import bring
-from tests.acceptance.cli.world import World, eventually, world_in
+from tests.acceptance.cli.world import Workspace, eventually, world_in
 from tests.prometheus import free_port
 
 pytestmark = [pytest.mark.needs("prometheus"), pytest.mark.needs("alertmanager")]
@@ -24,12 +24,12 @@ QUICK_WATCH = (
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def world(tmp_path: Path) -> Iterator[Workspace]:
     with world_in(tmp_path) as made:
         yield made
 
 
-def moved(world: World, name: str, ports: dict[str, str]) -> Path:
+def moved(world: Workspace, name: str, ports: dict[str, str]) -> Path:
     """A shipped file with other ports in place of its own."""
     path = world.config / "monitoring" / name
     text = path.read_text(encoding="utf-8")
@@ -61,7 +61,7 @@ def running(name: str, config: Path, storage: str, port: int, *more: str) -> Ite
 
 
 @contextmanager
-def monitored(world: World, firsts: dict[str, int]) -> Iterator[None]:
+def monitored(world: Workspace, firsts: dict[str, int]) -> Iterator[None]:
     """Prometheus and Alertmanager as the README says, on other ports."""
     data, alerts, port = world.config / "data", free_port(), free_port()
     made = json.loads(world.run("token", "create", "alerts", "--role", "ingest", "--json").out)
@@ -82,7 +82,7 @@ def posted(url: str) -> None:
 
 
 @pytest.mark.deep
-def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_closes_the_alert(world: World) -> None:
+def test_a_broken_health_endpoint_is_reported_restarted_watched_and_its_end_closes_the_alert(world: Workspace) -> None:
     firsts = bring(world, "01-quickstart")
     registry = (world.config / "fleet.yml").read_text()
     hurried = registry.replace('version: "1.0"\n    process:\n      command: [python3, web.py', QUICK_WATCH, 1)

@@ -3,20 +3,20 @@ from pathlib import Path
 
 import pytest
 
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def world(tmp_path: Path) -> Iterator[ApiSite]:
     """One service `web` with two replicas, under a policy that asks a person about everything."""
-    made = World(tmp_path)
+    made = ApiSite(tmp_path)
     yield made
     made.close()
 
 
 @pytest.fixture(scope="module")
-def refusing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def refusing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiSite]:
     """One world for all requests of a module that are refused and therefore change nothing."""
-    made = World(tmp_path_factory.mktemp("refusing"))
+    made = ApiSite(tmp_path_factory.mktemp("refusing"))
     yield made
     made.close()

@@ -5,10 +5,10 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_policy
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
-def test_an_approved_restart_runs_exactly_once(world: World) -> None:
+def test_an_approved_restart_runs_exactly_once(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     assert world.called() == []
     answer = world.client(Role.APPROVER).post(
@@ -22,7 +22,7 @@ def test_an_approved_restart_runs_exactly_once(world: World) -> None:
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "closed"
 
 
-def test_who_decided_when_and_why_is_recorded(world: World) -> None:
+def test_who_decided_when_and_why_is_recorded(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     body = {"job_id": job_id, "decision": "approved", "reason": "it is only the cache"}
     answered = world.client(Role.APPROVER).post("/approvals/grant", json=body).json()
@@ -49,7 +49,7 @@ def test_who_decided_when_and_why_is_recorded(world: World) -> None:
     ],
     ids=str,
 )
-def test_a_grant_without_an_explicit_decision_is_refused_and_decides_nothing(world: World, body: dict) -> None:
+def test_a_grant_without_an_explicit_decision_is_refused_and_decides_nothing(world: ApiSite, body: dict) -> None:
     job_id = world.ask_for_restart()
     answer = world.client(Role.APPROVER).post("/approvals/grant", json={"job_id": job_id, **body})
     assert answer.status_code == 400
@@ -59,7 +59,7 @@ def test_a_grant_without_an_explicit_decision_is_refused_and_decides_nothing(wor
     assert world.called() == []
 
 
-def test_a_second_answer_is_a_conflict_that_says_so(world: World) -> None:
+def test_a_second_answer_is_a_conflict_that_says_so(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     approver = world.client(Role.APPROVER)
     body = {"job_id": job_id, "decision": "approved"}
@@ -70,7 +70,7 @@ def test_a_second_answer_is_a_conflict_that_says_so(world: World) -> None:
 
 
 @pytest.mark.parametrize("path", ["/approvals/reject", "/approvals/grant"])
-def test_a_rejection_by_either_route_is_final(world: World, path: str) -> None:
+def test_a_rejection_by_either_route_is_final(world: ApiSite, path: str) -> None:
     job_id = world.ask_for_restart()
     approver = world.client(Role.APPROVER)
     body = {"job_id": job_id, "reason": "not now"} | ({"decision": "denied"} if path.endswith("grant") else {})
@@ -82,7 +82,7 @@ def test_a_rejection_by_either_route_is_final(world: World, path: str) -> None:
     assert world.called() == []
 
 
-def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(world: World) -> None:
+def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     answer = world.client().post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})
@@ -92,7 +92,7 @@ def test_a_grant_that_policy_forbids_by_now_is_refused_and_says_so(world: World)
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "voided"
 
 
-def test_a_grant_for_a_service_that_is_well_by_now_is_refused_and_says_so(world: World) -> None:
+def test_a_grant_for_a_service_that_is_well_by_now_is_refused_and_says_so(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     world.substrate.revive("web", 0)
     answer = world.client().post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})
@@ -102,7 +102,7 @@ def test_a_grant_for_a_service_that_is_well_by_now_is_refused_and_says_so(world:
     assert world.called() == []
 
 
-def test_an_expired_approval_cannot_be_granted(world: World) -> None:
+def test_an_expired_approval_cannot_be_granted(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     world.clock.advance(86_401)
     answer = world.client().post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})
@@ -110,7 +110,7 @@ def test_an_expired_approval_cannot_be_granted(world: World) -> None:
     assert answer.json()["code"] == "expired"
 
 
-def test_one_can_be_named_by_its_job_id_its_short_id_or_its_number(world: World) -> None:
+def test_one_can_be_named_by_its_job_id_its_short_id_or_its_number(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     assert job_id.startswith("action_approval:")
     number = job_id.partition(":")[2]
@@ -120,7 +120,7 @@ def test_one_can_be_named_by_its_job_id_its_short_id_or_its_number(world: World)
     assert shown[0]["id"] == shown[0]["job_id"] == job_id
 
 
-def test_a_requester_cannot_approve_their_own_request(world: World) -> None:
+def test_a_requester_cannot_approve_their_own_request(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     self_made = world.client_of(world.token("robot", Role.APPROVER, person="reconciler"))
     answer = self_made.post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})
@@ -131,13 +131,13 @@ def test_a_requester_cannot_approve_their_own_request(world: World) -> None:
 
 
 @pytest.mark.parametrize("name", ["A-x", "A-", "D-1", "-1", "1.0", "٣", "A-1%00", "9" * 30, "action:1"])
-def test_an_invalid_id_is_malformed_and_not_missing(world: World, name: str) -> None:
+def test_an_invalid_id_is_malformed_and_not_missing(world: ApiSite, name: str) -> None:
     assert world.client().get(f"/approvals/{name}").status_code == 400
     answer = world.client().post("/approvals/reject", json={"job_id": name.replace("%00", "\0")})
     assert answer.status_code == 400
 
 
-def test_one_that_does_not_exist_is_missing(world: World) -> None:
+def test_one_that_does_not_exist_is_missing(world: ApiSite) -> None:
     assert world.client().get("/approvals/A-77").status_code == 404
     body = {"job_id": "A-77", "decision": "approved"}
     assert world.client().post("/approvals/grant", json=body).status_code == 404

@@ -7,12 +7,12 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.web.console import pages
 from tests.acceptance.http.test_roles import MATRIX, address
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.mark.parametrize("topic", ["approvals", "decisions", "executions", "actions", "work", "journal", "recover"])
 @pytest.mark.parametrize("reads_before", [0, 1], ids=["at once", "after the token was read"])
-def test_a_list_that_cannot_be_read_is_a_503_and_never_empty(world: World, topic: str, reads_before: int) -> None:
+def test_a_list_that_cannot_be_read_is_a_503_and_never_empty(world: ApiSite, topic: str, reads_before: int) -> None:
     world.ask_for_restart()
     world.store.breaks_after(reads_before)
     answer = world.client().get(f"/{topic}")
@@ -22,14 +22,14 @@ def test_a_list_that_cannot_be_read_is_a_503_and_never_empty(world: World, topic
     assert int(answer.headers["retry-after"]) > 0
 
 
-def test_every_authenticated_route_is_a_503(world: World) -> None:
+def test_every_authenticated_route_is_a_503(world: ApiSite) -> None:
     client = world.client()
     world.store.breaks_after(0)
     for (method, path), (_, body) in MATRIX.items():
         assert client.request(method, address(path), json=body).status_code == 503, f"{method} {path}"
 
 
-def test_a_change_that_is_not_committed_is_a_503_and_has_not_happened(world: World) -> None:
+def test_a_change_that_is_not_committed_is_a_503_and_has_not_happened(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     for path, body in (
         ("/approvals/grant", {"job_id": job_id, "decision": "approved"}),
@@ -72,7 +72,7 @@ CONSOLE_PAGES = {
 }
 
 
-def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: World) -> None:
+def test_a_console_page_is_a_503_if_any_one_of_its_reads_fails(world: ApiSite) -> None:
     assert set(CONSOLE_PAGES) == {route.path for route in pages.router.routes}
     job_id = world.ask_for_restart()
     world.plane.tick("service_faults")

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from fleetwarden.app.auth.identity import Role
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 BODIES = {
     "nothing": b"",
@@ -49,7 +49,7 @@ BODIES = {
 
 
 @pytest.mark.parametrize("body", BODIES.values(), ids=BODIES)
-def test_a_body_that_cannot_be_read_is_refused_and_freezes_nothing(refusing: World, body: bytes) -> None:
+def test_a_body_that_cannot_be_read_is_refused_and_freezes_nothing(refusing: ApiSite, body: bytes) -> None:
     client = refusing.client()
     answer = client.post("/freeze", content=body, headers={"Content-Type": "application/json"})
     assert answer.status_code == 400
@@ -60,19 +60,19 @@ def test_a_body_that_cannot_be_read_is_refused_and_freezes_nothing(refusing: Wor
     assert client.get("/freeze").json()["frozen"] is False
 
 
-def test_a_byte_order_mark_in_the_body_is_ignored(refusing: World) -> None:
+def test_a_byte_order_mark_in_the_body_is_ignored(refusing: ApiSite) -> None:
     body = b"\xef\xbb\xbf" + b'{"on": true, "reason": "lunch"}'
     answered = refusing.client().post("/freeze", content=body, headers={"Content-Type": "application/json"})
     assert (answered.status_code, answered.json()["frozen"]) == (200, True)
     assert refusing.client().post("/freeze", json={"on": False}).json()["frozen"] is False
 
 
-def test_two_scopes_in_one_order_are_both_named(refusing: World) -> None:
+def test_two_scopes_in_one_order_are_both_named(refusing: ApiSite) -> None:
     told = refusing.client().post("/freeze", json={"on": True, "group": "web", "service": "web"}).json()
     assert [one["where"] for one in told["errors"]] == ["group", "service"]
 
 
-def test_every_wrong_field_is_named_at_once_and_no_value_comes_back(refusing: World) -> None:
+def test_every_wrong_field_is_named_at_once_and_no_value_comes_back(refusing: ApiSite) -> None:
     told = refusing.client().post("/tokens", json={"nane": "s3cret", "roles": "s3cret", "for_s": "s3cret"})
     assert [one["where"] for one in told.json()["errors"]] == ["name", "roles", "for_s", "nane"]
     assert "did you mean 'name'?" in told.text
@@ -80,9 +80,9 @@ def test_every_wrong_field_is_named_at_once_and_no_value_comes_back(refusing: Wo
 
 
 @pytest.fixture
-def small(tmp_path: Path) -> Iterator[World]:
+def small(tmp_path: Path) -> Iterator[ApiSite]:
     """A world that takes bodies of at most 1,000 bytes."""
-    made = World(tmp_path, body_limit_bytes=1000)
+    made = ApiSite(tmp_path, body_limit_bytes=1000)
     yield made
     made.close()
 
@@ -92,14 +92,14 @@ def padded(size: int) -> bytes:
     return body + b" " * (size - len(body))
 
 
-def test_a_body_up_to_the_limit_is_taken_and_one_byte_more_is_not(small: World) -> None:
+def test_a_body_up_to_the_limit_is_taken_and_one_byte_more_is_not(small: ApiSite) -> None:
     client = small.client()
     assert client.post("/freeze", content=padded(1001)).status_code == 413
     assert client.get("/freeze").json()["frozen"] is False
     assert client.post("/freeze", content=padded(1000)).status_code == 200
 
 
-def test_a_body_in_chunks_is_refused_as_soon_as_it_is_over_the_limit(small: World) -> None:
+def test_a_body_in_chunks_is_refused_as_soon_as_it_is_over_the_limit(small: ApiSite) -> None:
     sent = 0
 
     def chunks() -> Iterator[bytes]:
@@ -122,7 +122,7 @@ async def never_arrives() -> Any:
 
 
 def ask(
-    world: World, receive: Callable[[], Awaitable[Any]], *, token: str = "", length: str = "10", path: str = "/freeze"
+    world: ApiSite, receive: Callable[[], Awaitable[Any]], *, token: str = "", length: str = "10", path: str = "/freeze"
 ) -> int:
     """The status of a POST whose body is behind `receive`."""
     sent: list[Any] = []
@@ -141,16 +141,16 @@ def ask(
 
 
 @pytest.mark.parametrize("length", ["1001", "9" * 30])
-def test_an_announced_body_over_the_limit_is_refused_unread(small: World, length: str) -> None:
+def test_an_announced_body_over_the_limit_is_refused_unread(small: ApiSite, length: str) -> None:
     assert ask(small, never_read, token=small.secrets[Role.ADMIN], length=length) == 413
 
 
-def test_without_a_token_no_body_is_read_at_all(small: World) -> None:
+def test_without_a_token_no_body_is_read_at_all(small: ApiSite) -> None:
     assert ask(small, never_read, token="fw_wrong") == 401
 
 
 def test_a_body_that_does_not_arrive_is_given_up(tmp_path: Path) -> None:
-    world = World(tmp_path, body_timeout_s=0.01)
+    world = ApiSite(tmp_path, body_timeout_s=0.01)
     try:
         assert ask(world, never_arrives, token=world.secrets[Role.ADMIN]) == 408
         assert ask(world, never_arrives, token=world.secrets[Role.ADMIN], path="/events") == 503  # senders retry it
@@ -187,7 +187,7 @@ QUERIES = {
 
 
 @pytest.mark.parametrize("address", QUERIES.values(), ids=QUERIES)
-def test_a_bad_query_is_refused_and_never_answers_with_everything(refusing: World, address: str) -> None:
+def test_a_bad_query_is_refused_and_never_answers_with_everything(refusing: ApiSite, address: str) -> None:
     answer = refusing.client().get(address)
     assert answer.status_code == 400
     assert answer.json()["errors"][0]["where"]
@@ -205,7 +205,7 @@ def test_a_bad_query_is_refused_and_never_answers_with_everything(refusing: Worl
     ],
 )
 def test_a_method_that_an_address_lacks_is_a_405_that_names_those_it_has(
-    refusing: World, method: str, address: str, allowed: str
+    refusing: ApiSite, method: str, address: str, allowed: str
 ) -> None:
     answer = refusing.client().request(method, address)
     assert answer.status_code == 405
@@ -216,7 +216,7 @@ def test_a_method_that_an_address_lacks_is_a_405_that_names_those_it_has(
     "address",
     ["/services/web/override", "/stream", "/nope", "/"],
 )
-def test_routes_of_later_do_not_exist_yet(refusing: World, address: str) -> None:
+def test_routes_of_later_do_not_exist_yet(refusing: ApiSite, address: str) -> None:
     answer = refusing.client().post(address, json={})
     assert answer.status_code in (404, 405)
     assert answer.headers["content-type"] == "application/problem+json"

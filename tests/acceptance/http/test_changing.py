@@ -9,10 +9,10 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_policy
 from fleetwarden.testing.substrate import Delivery
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 
-def test_a_freeze_names_owner_reason_and_end_and_stops_what_policy_allows(world: World) -> None:
+def test_a_freeze_names_owner_reason_and_end_and_stops_what_policy_allows(world: ApiSite) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.substrate.boot("web", 2)
     operator = world.client(Role.OPERATOR)
@@ -30,7 +30,7 @@ def test_a_freeze_names_owner_reason_and_end_and_stops_what_policy_allows(world:
     assert world.called() == ["restart_service web"]
 
 
-def test_a_freeze_names_what_is_in_flight(world: World) -> None:
+def test_a_freeze_names_what_is_in_flight(world: ApiSite) -> None:
     told: list[list[str]] = []
 
     def during(call: object) -> Delivery:
@@ -45,7 +45,7 @@ def test_a_freeze_names_what_is_in_flight(world: World) -> None:
     assert told == [["X-1"]]
 
 
-def test_a_freeze_file_shows_and_is_not_lifted_by_a_command(world: World) -> None:
+def test_a_freeze_file_shows_and_is_not_lifted_by_a_command(world: ApiSite) -> None:
     world.configuration.freeze("/srv/FREEZE")
     client = world.client()
     assert client.get("/freeze").json()["freeze_file"] == "/srv/FREEZE"
@@ -53,7 +53,7 @@ def test_a_freeze_file_shows_and_is_not_lifted_by_a_command(world: World) -> Non
 
 
 @pytest.fixture
-def unknown(world: World) -> str:
+def unknown(world: ApiSite) -> str:
     """The id of an action whose answer was lost; nobody can see the service."""
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.substrate.boot("web", 2)
@@ -65,7 +65,7 @@ def unknown(world: World) -> str:
     return str(one["id"])
 
 
-def test_an_unknown_outcome_is_listed_and_settled_by_a_person_with_a_reason(world: World, unknown: str) -> None:
+def test_an_unknown_outcome_is_listed_and_settled_by_a_person_with_a_reason(world: ApiSite, unknown: str) -> None:
     world.clock.advance(600)
     operator = world.client(Role.OPERATOR)
     body = {"as": "succeeded", "reason": "I looked: it runs"}
@@ -76,7 +76,7 @@ def test_an_unknown_outcome_is_listed_and_settled_by_a_person_with_a_reason(worl
     assert again.status_code == 409
 
 
-def test_an_action_cannot_be_settled_as_failed_while_it_may_still_run(world: World, unknown: str) -> None:
+def test_an_action_cannot_be_settled_as_failed_while_it_may_still_run(world: ApiSite, unknown: str) -> None:
     answer = world.client().post(f"/recover/{unknown}", json={"as": "failed", "reason": "too slow for me"})
     assert answer.status_code == 409
     assert world.client().get(f"/actions/{unknown}").json()["state"] == "recovery_pending"
@@ -93,12 +93,12 @@ def test_an_action_cannot_be_settled_as_failed_while_it_may_still_run(world: Wor
     ],
     ids=str,
 )
-def test_a_settlement_without_outcome_or_reason_settles_nothing(world: World, unknown: str, body: dict) -> None:
+def test_a_settlement_without_outcome_or_reason_settles_nothing(world: ApiSite, unknown: str, body: dict) -> None:
     assert world.client().post(f"/recover/{unknown}", json=body).status_code == 400
     assert world.client().get(f"/actions/{unknown}").json()["state"] == "recovery_pending"
 
 
-def test_an_override_holds_for_the_next_decision_and_is_journalled(world: World) -> None:
+def test_an_override_holds_for_the_next_decision_and_is_journalled(world: ApiSite) -> None:
     admin = world.client()
     rule = {"kind": "restart_service", "target": "web", "tier": "auto"}
     assert admin.put("/policy/overrides/hurry", json={"rule": rule}).status_code == 200
@@ -124,7 +124,7 @@ RECORD = {"type": "governance_rule", "scope": "action_policy"}
     [{"rule": RULE}, RULE, RECORD | RULE, RECORD | {"rule_json": RULE}, {"rule_json": json.dumps(RULE)}],
     ids=str,
 )
-def test_an_override_may_be_flat_or_hold_its_rule_as_a_payload(world: World, body: dict, active: bool) -> None:
+def test_an_override_may_be_flat_or_hold_its_rule_as_a_payload(world: ApiSite, body: dict, active: bool) -> None:
     admin = world.client()
     assert admin.put("/policy/overrides/hurry", json=body | {"active": active}).status_code == 200
     stored = admin.get("/policy/overrides/hurry").json()
@@ -145,7 +145,7 @@ def test_an_override_may_be_flat_or_hold_its_rule_as_a_payload(world: World, bod
     ],
     ids=str,
 )
-def test_an_override_that_is_not_one_rule_in_one_place_is_refused(world: World, body: dict) -> None:
+def test_an_override_that_is_not_one_rule_in_one_place_is_refused(world: ApiSite, body: dict) -> None:
     assert world.client().put("/policy/overrides/bad", json=body).status_code == 400
     assert world.client().get("/policy").json()["overrides"] == []
 
@@ -162,14 +162,14 @@ def test_an_override_that_is_not_one_rule_in_one_place_is_refused(world: World, 
     ],
     ids=str,
 )
-def test_an_invalid_override_is_refused_with_its_reasons_and_not_written(world: World, rule: dict) -> None:
+def test_an_invalid_override_is_refused_with_its_reasons_and_not_written(world: ApiSite, rule: dict) -> None:
     answer = world.client().put("/policy/overrides/bad", json={"rule": rule})
     assert answer.status_code == 400
     assert answer.json()["errors"]
     assert world.client().get("/policy").json()["overrides"] == []
 
 
-def test_the_policy_is_one_object_in_the_files_own_shape(world: World) -> None:
+def test_the_policy_is_one_object_in_the_files_own_shape(world: ApiSite) -> None:
     told = world.client(Role.VIEWER).get("/policy").json()
     assert told["source"] == "policy.yml"
     assert told["digest"].startswith("sha256:")
@@ -177,7 +177,7 @@ def test_the_policy_is_one_object_in_the_files_own_shape(world: World) -> None:
     assert told["error"] is None
 
 
-def test_a_new_token_works_its_secret_is_shown_once_and_is_nowhere_else(world: World) -> None:
+def test_a_new_token_works_its_secret_is_shown_once_and_is_nowhere_else(world: ApiSite) -> None:
     admin = world.client()
     made = admin.post("/tokens", json={"name": "grafana", "roles": ["viewer"], "person": "wall screen"})
     assert made.status_code == 201
@@ -189,7 +189,7 @@ def test_a_new_token_works_its_secret_is_shown_once_and_is_nowhere_else(world: W
     assert admin.post("/tokens", json={"name": "grafana", "roles": ["viewer"]}).status_code == 409
 
 
-def test_the_last_admin_token_cannot_be_revoked(world: World) -> None:
+def test_the_last_admin_token_cannot_be_revoked(world: ApiSite) -> None:
     assert world.client().delete("/tokens/admin").status_code == 409
     assert world.client().get("/tokens").status_code == 200
 
@@ -207,13 +207,13 @@ def test_the_last_admin_token_cannot_be_revoked(world: World) -> None:
     ],
     ids=str,
 )
-def test_a_token_without_a_name_or_a_known_role_is_not_made(world: World, body: dict) -> None:
+def test_a_token_without_a_name_or_a_known_role_is_not_made(world: ApiSite, body: dict) -> None:
     before = world.client().get("/tokens").json()
     assert world.client().post("/tokens", json=body).status_code == 400
     assert world.client().get("/tokens").json() == before
 
 
-def test_health_is_a_200_only_while_it_is_healthy(world: World) -> None:
+def test_health_is_a_200_only_while_it_is_healthy(world: ApiSite) -> None:
     world.substrate.boot("web", 2)
     world.look()
     healthy = world.client(Role.INGEST).get("/health")
@@ -230,7 +230,7 @@ def test_health_is_a_200_only_while_it_is_healthy(world: World) -> None:
     assert world.bare.get("/readyz").status_code == 503
 
 
-def test_an_admin_shutdown_is_recorded_and_then_executed(world: World) -> None:
+def test_an_admin_shutdown_is_recorded_and_then_executed(world: ApiSite) -> None:
     answer = world.client().post("/shutdown", json={"services": False, "reason": "new kernel"})
     assert (answer.status_code, answer.json()["ending"]) == (202, True)
     assert world.ended.is_set()
@@ -239,25 +239,25 @@ def test_an_admin_shutdown_is_recorded_and_then_executed(world: World) -> None:
     assert "new kernel" in line["summary"]
 
 
-def test_stopping_the_services_leaves_the_plane_up(world: World) -> None:
+def test_stopping_the_services_leaves_the_plane_up(world: ApiSite) -> None:
     answer = world.client().post("/shutdown", json={"services": True, "reason": "new kernel"})
     assert (answer.status_code, answer.json()["ending"]) == (202, False)
     assert not world.ended.is_set()
 
 
 @pytest.mark.parametrize("body", [{}, {"services": "no"}, {"services": None}, {"service": False}], ids=str)
-def test_a_shutdown_without_a_scope_stops_nothing(world: World, body: dict) -> None:
+def test_a_shutdown_without_a_scope_stops_nothing(world: ApiSite, body: dict) -> None:
     assert world.client().post("/shutdown", json=body).status_code == 400
     assert not world.ended.is_set()
 
 
-def test_probes_are_open_and_say_nothing_but_yes_or_no(world: World) -> None:
+def test_probes_are_open_and_say_nothing_but_yes_or_no(world: ApiSite) -> None:
     world.look()
     assert world.bare.get("/livez").json() == {"status": "alive"}
     assert world.bare.get("/readyz").json()["status"] == "ready"
 
 
-def test_an_internal_error_is_a_500_without_details(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_internal_error_is_a_500_without_details(world: ApiSite, monkeypatch: pytest.MonkeyPatch) -> None:
     def breaks(*_: object) -> None:
         raise RuntimeError("the secret of the inside")
 
@@ -272,7 +272,7 @@ def test_an_internal_error_is_a_500_without_details(world: World, monkeypatch: p
     assert answer.headers["cache-control"] == "no-store"
 
 
-def test_the_document_is_open_and_names_no_status_that_is_never_sent(world: World) -> None:
+def test_the_document_is_open_and_names_no_status_that_is_never_sent(world: ApiSite) -> None:
     told = world.bare.get("/api/openapi.json").json()
     for path, operations in told["paths"].items():
         for method, operation in operations.items():

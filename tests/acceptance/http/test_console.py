@@ -18,7 +18,7 @@ from fleetwarden.domain.errors import Problem
 from fleetwarden.domain.fleet import Fleet, Mode
 from fleetwarden.testing import a_fleet, a_policy, a_service
 from fleetwarden.testing.substrate import Answer, Delivery
-from tests.acceptance.http.world import ORIGIN, Browser, World
+from tests.acceptance.http.world import ORIGIN, ApiSite, Browser
 
 PAGES = (
     "", "services/web", "services/web/logs", "approvals", "policy", "freezes", "records/A-1", "records/D-1",
@@ -59,7 +59,7 @@ class Seen(HTMLParser):
 
 
 @pytest.mark.smoke
-def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(world: World) -> None:
+def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(world: ApiSite) -> None:
     world.ask_for_restart()
     shown = world.bare.get("/")
     assert shown.status_code == 200
@@ -68,7 +68,7 @@ def test_without_a_session_there_is_a_form_for_a_token_and_nothing_of_the_fleet(
     assert (form["method"], form["action"]) == ("post", "/login")
 
 
-def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_form_of_another_site_sends(world: World) -> None:
+def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_form_of_another_site_sends(world: ApiSite) -> None:
     answer = Browser(world).sign_in(world.secrets[Role.VIEWER])
     assert (answer.status_code, answer.headers["location"]) == (303, "/")
     cookie = answer.headers["set-cookie"]
@@ -79,7 +79,7 @@ def test_signing_in_sets_a_cookie_that_no_script_reads_and_no_form_of_another_si
 
 
 @pytest.mark.parametrize("token", ["", "fw_wrong", "x" * 100_000, " ", "fw_ünï", ATTACK])
-def test_an_invalid_token_opens_no_session(world: World, token: str) -> None:
+def test_an_invalid_token_opens_no_session(world: ApiSite, token: str) -> None:
     browser = Browser(world)
     answer = browser.sign_in(token)
     assert answer.status_code == 401
@@ -88,13 +88,13 @@ def test_an_invalid_token_opens_no_session(world: World, token: str) -> None:
     assert "Sign in" in browser.page()
 
 
-def test_a_token_without_read_access_opens_no_session(world: World) -> None:
+def test_a_token_without_read_access_opens_no_session(world: ApiSite) -> None:
     answer = Browser(world).sign_in(world.secrets[Role.INGEST])
     assert answer.status_code == 403
     assert "needs the role viewer" in html.unescape(answer.text)
 
 
-def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: World) -> None:
+def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: ApiSite) -> None:
     admin = world.client()
     revoked, old, left = Browser(world), Browser(world), world.browser(Role.VIEWER)
     revoked.sign_in(world.token("going", Role.VIEWER))
@@ -111,7 +111,7 @@ def test_a_session_ends_with_its_token_its_time_or_by_signing_out(world: World) 
     assert "Sign in" in old.page()
 
 
-def test_a_form_of_a_session_whose_token_was_revoked_does_nothing(world: World) -> None:
+def test_a_form_of_a_session_whose_token_was_revoked_does_nothing(world: ApiSite) -> None:
     browser = Browser(world)
     browser.sign_in(world.token("going", Role.OPERATOR))
     secret = browser.form_secret()
@@ -121,7 +121,7 @@ def test_a_form_of_a_session_whose_token_was_revoked_does_nothing(world: World) 
     assert world.client().get("/freeze").json()["frozen"] is False
 
 
-def test_the_console_explains_a_pending_approval_in_plain_words(world: World) -> None:
+def test_the_console_explains_a_pending_approval_in_plain_words(world: ApiSite) -> None:
     world.ask_for_restart()
     browser = world.browser(Role.VIEWER)
     text = Seen(browser.page() + browser.page("approvals")).text
@@ -140,7 +140,7 @@ def test_the_console_explains_a_pending_approval_in_plain_words(world: World) ->
         assert word not in text
 
 
-def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
+def test_granting_on_the_page_restarts_exactly_once(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     browser = world.browser(Role.APPROVER)
     answer = browser.send("/page/approvals", job_id=job_id, decision="approved", reason="only the cache")
@@ -154,7 +154,7 @@ def test_granting_on_the_page_restarts_exactly_once(world: World) -> None:
     assert (vote["by"], vote["reason"]) == ("approver-person", "only the cache")
 
 
-def test_denying_on_the_page_ends_it(world: World) -> None:
+def test_denying_on_the_page_ends_it(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     browser = world.browser(Role.APPROVER)
     browser.send("/page/approvals", job_id=job_id, decision="denied")
@@ -162,7 +162,7 @@ def test_denying_on_the_page_ends_it(world: World) -> None:
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "rejected"
 
 
-def test_a_refusal_is_shown_with_its_reason_and_hint(world: World) -> None:
+def test_a_refusal_is_shown_with_its_reason_and_hint(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     self_made = Browser(world)
     self_made.sign_in(world.token("robot", Role.APPROVER, person="reconciler"))
@@ -175,7 +175,7 @@ def test_a_refusal_is_shown_with_its_reason_and_hint(world: World) -> None:
 
 
 @pytest.mark.parametrize("decision", [None, "", "yes"])
-def test_a_form_without_a_decision_decides_nothing(world: World, decision: str | None) -> None:
+def test_a_form_without_a_decision_decides_nothing(world: ApiSite, decision: str | None) -> None:
     job_id = world.ask_for_restart()
     browser = world.browser(Role.APPROVER)
     data = {"form_secret": browser.form_secret(), "job_id": job_id} | (
@@ -186,7 +186,7 @@ def test_a_form_without_a_decision_decides_nothing(world: World, decision: str |
     assert world.client().get(f"/approvals/{job_id}").json()["status"] == "pending"
 
 
-def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
+def test_one_click_freezes_everything_and_one_lifts_it(world: ApiSite) -> None:
     browser = world.browser(Role.OPERATOR)
     browser.send("/page/freeze", on="yes")
     text = Seen(browser.page("freezes")).text
@@ -199,7 +199,7 @@ def test_one_click_freezes_everything_and_one_lifts_it(world: World) -> None:
     assert "nothing was changed" in browser.message()
 
 
-def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(world: World) -> None:
+def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(world: ApiSite) -> None:
     world.client().post("/freeze", json={"on": True, "service": "web"})
     browser = world.browser(Role.OPERATOR)
     assert "nothing acts" not in Seen(browser.page()).text
@@ -210,7 +210,7 @@ def test_the_button_lifts_the_freeze_of_the_fleet_and_leaves_those_of_parts(worl
     assert [(one["scope"], one["value"]) for one in left] == [("service", "web")]
 
 
-def test_a_viewer_gets_no_buttons_and_a_forged_form_changes_nothing(world: World) -> None:
+def test_a_viewer_gets_no_buttons_and_a_forged_form_changes_nothing(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     viewer = world.browser(Role.VIEWER)
     forms = [form for path in PAGES for form in Seen(viewer.page(path)).all_of("form")]
@@ -240,7 +240,7 @@ FOREIGN = {
     "address",
     ["/login", *FORMS],
 )
-def test_a_form_sent_by_another_page_is_refused(refusing: World, address: str, headers: dict[str, str]) -> None:
+def test_a_form_sent_by_another_page_is_refused(refusing: ApiSite, address: str, headers: dict[str, str]) -> None:
     browser = refusing.browser()
     answer = browser.send(address, headers=headers, on="yes", token=refusing.secrets[Role.ADMIN])
     assert answer.status_code == 403
@@ -249,7 +249,7 @@ def test_a_form_sent_by_another_page_is_refused(refusing: World, address: str, h
 
 
 @pytest.mark.parametrize("address", FORMS)
-def test_a_form_without_the_secret_of_its_session_is_refused(refusing: World, address: str) -> None:
+def test_a_form_without_the_secret_of_its_session_is_refused(refusing: ApiSite, address: str) -> None:
     browser, other = refusing.browser(), refusing.browser(Role.VIEWER)
     for secret in ({}, {"form_secret": ""}, {"form_secret": other.form_secret()}, {"form_secret": "ü"}):
         answer = browser.http.post(address, data={"on": "yes", **secret})
@@ -259,7 +259,7 @@ def test_a_form_without_the_secret_of_its_session_is_refused(refusing: World, ad
     assert "Fleet" in browser.page()
 
 
-def test_a_form_of_this_page_passes_with_the_headers_that_a_browser_sends(world: World) -> None:
+def test_a_form_of_this_page_passes_with_the_headers_that_a_browser_sends(world: ApiSite) -> None:
     browser = world.browser(Role.OPERATOR)
     headers = {"Origin": ORIGIN, "Sec-Fetch-Site": "same-origin"}
     assert browser.send("/page/freeze", headers=headers, on="yes").status_code == 303
@@ -277,7 +277,7 @@ def test_a_form_of_this_page_passes_with_the_headers_that_a_browser_sends(world:
         b"x" * 300_000,
     ],
 )
-def test_a_form_that_cannot_be_read_does_nothing(refusing: World, body: bytes) -> None:
+def test_a_form_that_cannot_be_read_does_nothing(refusing: ApiSite, body: bytes) -> None:
     browser = refusing.browser()
     secret = browser.form_secret().encode()
     answer = browser.http.post("/page/freeze", content=body + b"&form_secret=" + secret)
@@ -286,9 +286,9 @@ def test_a_form_that_cannot_be_read_does_nothing(refusing: World, body: bytes) -
 
 
 @pytest.fixture
-def attacked(tmp_path: Path) -> Iterator[World]:
+def attacked(tmp_path: Path) -> Iterator[ApiSite]:
     """A fleet in which every text that somebody else writes tries to be markup."""
-    world = World(tmp_path, a_service("web", version=ATTACK, source=ATTACK), a_service("dry", mode=Mode.DRY_RUN))
+    world = ApiSite(tmp_path, a_service("web", version=ATTACK, source=ATTACK), a_service("dry", mode=Mode.DRY_RUN))
     fleet = a_fleet(*world.configuration.current().fleet.services.values(), warnings=(Problem(ATTACK, 1, ATTACK),))
     world.configuration.declare(fleet=fleet, policy=a_policy(Tier.AUTO, name=ATTACK))
     for name in ("web", "dry"):
@@ -307,7 +307,7 @@ def attacked(tmp_path: Path) -> Iterator[World]:
     world.close()
 
 
-def test_no_text_becomes_markup(attacked: World) -> None:
+def test_no_text_becomes_markup(attacked: ApiSite) -> None:
     browser = Browser(attacked)
     browser.sign_in(attacked.token("eve", Role.ADMIN, person=ATTACK))
     browser.send("/page/approvals", job_id=ATTACK, decision=ATTACK, reason=ATTACK)
@@ -321,7 +321,7 @@ def test_no_text_becomes_markup(attacked: World) -> None:
         assert "{{ 7*7 }}" in seen.text
 
 
-def test_the_page_needs_nothing_from_elsewhere(world: World) -> None:
+def test_the_page_needs_nothing_from_elsewhere(world: ApiSite) -> None:
     world.ask_for_restart()
     page = world.browser().page()
     seen = Seen(page)
@@ -334,7 +334,7 @@ def test_the_page_needs_nothing_from_elsewhere(world: World) -> None:
     assert "url(" not in answer.text
 
 
-def test_no_page_and_no_event_stream_is_served_without_a_session(world: World) -> None:
+def test_no_page_and_no_event_stream_is_served_without_a_session(world: ApiSite) -> None:
     assert all("Sign in" in world.bare.get(f"/{path}").text for path in PAGES)
     assert world.bare.get("/page/events").status_code == 401
 
@@ -342,13 +342,13 @@ def test_no_page_and_no_event_stream_is_served_without_a_session(world: World) -
 @pytest.mark.parametrize(
     "back", ["//other.example", "https://other.example", "/\\other.example", "/.//other.example", "/\t/other.example"]
 )
-def test_a_form_redirects_only_within_the_console(world: World, back: str) -> None:
+def test_a_form_redirects_only_within_the_console(world: ApiSite, back: str) -> None:
     assert world.browser().send("/page/freeze", on="yes", back=back).headers["location"] == "/"
 
 
 def test_the_fleet_is_paged_with_problems_first_and_can_be_filtered(tmp_path: Path) -> None:
     names = [f"s{number:02}" for number in range(60)]
-    with closing(World(tmp_path, *map(a_service, names))) as world:
+    with closing(ApiSite(tmp_path, *map(a_service, names))) as world:
         for name in names:
             world.substrate.boot(name)
         world.substrate.crash("s59", 0)
@@ -358,7 +358,7 @@ def test_the_fleet_is_paged_with_problems_first_and_can_be_filtered(tmp_path: Pa
         assert {query: re.findall(r'id="service-(\w+)"', browser.page(f"?{query}")) for query in expected} == expected
 
 
-def test_an_unknown_outcome_is_called_unknown_and_can_be_settled(world: World) -> None:
+def test_an_unknown_outcome_is_called_unknown_and_can_be_settled(world: ApiSite) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.substrate.boot("web", 2)
     world.substrate._deliver = lambda call: Delivery(lands=False)
@@ -374,7 +374,7 @@ def test_an_unknown_outcome_is_called_unknown_and_can_be_settled(world: World) -
 
 
 def test_a_dry_run_says_would(tmp_path: Path) -> None:
-    world = World(tmp_path, a_service("dry", mode=Mode.DRY_RUN), tier=Tier.AUTO)
+    world = ApiSite(tmp_path, a_service("dry", mode=Mode.DRY_RUN), tier=Tier.AUTO)
     try:
         world.substrate.boot("dry")
         world.substrate.crash("dry", 0)
@@ -388,7 +388,7 @@ def test_a_dry_run_says_would(tmp_path: Path) -> None:
 
 
 def test_a_fleet_without_services_says_so(tmp_path: Path) -> None:
-    world = World(tmp_path)
+    world = ApiSite(tmp_path)
     try:
         world.configuration.declare(fleet=Fleet())
         text = Seen(world.browser(Role.VIEWER).page()).text

@@ -13,7 +13,7 @@ from fleetwarden.app.events.operations import Delivery
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.events import normalise
 from fleetwarden.web.api.event_batcher import SENDING_MAX, EventBatcher
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 from tests.domain.events.bodies import alert, group
 
 PATIENCE_S = 30
@@ -26,7 +26,7 @@ def body(name: str) -> bytes:
 class Watched:
     """A plane whose looks at tokens are counted, and wait for leave."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: ApiSite) -> None:
         self.events = world.plane.events
         self.looks: list[str] = []
         self.asked, self.goes = threading.Event(), threading.Event()
@@ -43,13 +43,13 @@ async def until(event: threading.Event) -> None:
     assert await asyncio.get_running_loop().run_in_executor(None, event.wait, PATIENCE_S)
 
 
-def batcher_of(world: World) -> tuple[Watched, EventBatcher]:
+def batcher_of(world: ApiSite) -> tuple[Watched, EventBatcher]:
     watched = Watched(world)
     plane: Any = watched
     return watched, EventBatcher(plane)
 
 
-def test_queued_requests_are_batched_with_one_authentication_per_sender(world: World) -> None:
+def test_queued_requests_are_batched_with_one_authentication_per_sender(world: ApiSite) -> None:
     watched, batcher = batcher_of(world)
     good, other = (world.secrets[role] for role in (Role.INGEST, Role.ADMIN))
 
@@ -71,7 +71,7 @@ def test_queued_requests_are_batched_with_one_authentication_per_sender(world: W
     assert sorted(one[0].event.fingerprint for one in kept) == ["b0", "b1", "b3", "b5", "first"]
 
 
-def test_a_token_that_was_revoked_is_refused_at_the_next_body(world: World) -> None:
+def test_a_token_that_was_revoked_is_refused_at_the_next_body(world: ApiSite) -> None:
     watched, batcher = batcher_of(world)
     watched.goes.set()
     given = f"Bearer {world.secrets[Role.INGEST]}"
@@ -86,7 +86,7 @@ def test_a_token_that_was_revoked_is_refused_at_the_next_body(world: World) -> N
         asyncio.run(sending("b"))
 
 
-def test_a_body_that_another_thread_commits_is_answered_too(world: World) -> None:
+def test_a_body_that_another_thread_commits_is_answered_too(world: ApiSite) -> None:
     watched, batcher = batcher_of(world)
     watched.goes.set()
     admission = world.plane.events.admission
@@ -108,7 +108,7 @@ def test_a_body_that_another_thread_commits_is_answered_too(world: World) -> Non
     assert ticket.done.done()
 
 
-def test_a_sender_may_have_only_so_many_requests_in_work(world: World) -> None:
+def test_a_sender_may_have_only_so_many_requests_in_work(world: ApiSite) -> None:
     _, batcher = batcher_of(world)
     senders = [batcher.sender("a") for _ in range(SENDING_MAX)]
     for one in senders:

@@ -10,7 +10,7 @@ from starlette.testclient import TestClient
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.identifiers import SECOND
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 from tests.domain.events.bodies import alert, encoded, group, heartbeat
 
 EVENTS_YML = """
@@ -23,11 +23,11 @@ sources:
 """
 
 
-def sending(world: World) -> TestClient:
+def sending(world: ApiSite) -> TestClient:
     return world.client(Role.INGEST)
 
 
-def declared(world: World, folder: Path) -> None:
+def declared(world: ApiSite, folder: Path) -> None:
     (folder / "new.key").write_text("first secret\n")
     (folder / "old.key").write_text("second secret\n")
     (folder / "events.yml").write_text(EVENTS_YML)
@@ -39,7 +39,7 @@ def signed(key: str, body: bytes) -> str:
     return hmac.new(key.encode(), body, hashlib.sha256).hexdigest()
 
 
-def test_an_alert_is_kept_answered_and_given_its_step(world: World) -> None:
+def test_an_alert_is_kept_answered_and_given_its_step(world: ApiSite) -> None:
     down = alert(labels={"service": "web", "token": "hunter2"})
     answer = sending(world).post("/events", json=group(down, alert(labels={"service": "nobody"}, fingerprint="ff")))
     assert answer.status_code == 202
@@ -87,7 +87,7 @@ def test_an_alert_is_kept_answered_and_given_its_step(world: World) -> None:
     ids=["empty", "no json", "a list", "no alerts", "not utf-8", "deep", "too many", "too large"],
 )
 def test_a_bad_body_is_refused_with_a_reason_and_changes_nothing(
-    refusing: World, body: bytes, status: int, code: str
+    refusing: ApiSite, body: bytes, status: int, code: str
 ) -> None:
     answer = sending(refusing).post("/events", content=body)
     assert (answer.status_code, answer.json()["code"]) == (status, code)
@@ -96,7 +96,7 @@ def test_a_bad_body_is_refused_with_a_reason_and_changes_nothing(
     assert refusing.client(Role.VIEWER).get("/status").status_code == 200
 
 
-def test_who_sends_needs_a_token_with_the_role(refusing: World) -> None:
+def test_who_sends_needs_a_token_with_the_role(refusing: ApiSite) -> None:
     body = encoded(group(alert()))
     assert refusing.bare.post(f"{API}/events", content=body).status_code == 401
     assert refusing.client_of("fw_wrong").post("/events", content=body).status_code == 401
@@ -105,7 +105,7 @@ def test_who_sends_needs_a_token_with_the_role(refusing: World) -> None:
     assert refusing.client(Role.VIEWER).get("/events").json()["items"] == []
 
 
-def test_two_keys_may_sign_and_nothing_else_opens(world: World, tmp_path: Path) -> None:
+def test_two_keys_may_sign_and_nothing_else_opens(world: ApiSite, tmp_path: Path) -> None:
     declared(world, tmp_path)
     body = encoded(group(alert()))
 
@@ -127,7 +127,7 @@ def test_two_keys_may_sign_and_nothing_else_opens(world: World, tmp_path: Path) 
     assert send(signed("third secret", body)) == 202
 
 
-def test_a_signed_time_has_to_be_about_now(world: World, tmp_path: Path) -> None:
+def test_a_signed_time_has_to_be_about_now(world: ApiSite, tmp_path: Path) -> None:
     declared(world, tmp_path)
     body = encoded(group(alert()))
 
@@ -145,7 +145,7 @@ def test_a_signed_time_has_to_be_about_now(world: World, tmp_path: Path) -> None
     ]
 
 
-def test_a_source_with_a_name_brings_its_kind_and_its_mapping(world: World, tmp_path: Path) -> None:
+def test_a_source_with_a_name_brings_its_kind_and_its_mapping(world: ApiSite, tmp_path: Path) -> None:
     declared(world, tmp_path)
     client = sending(world)
 
@@ -164,7 +164,7 @@ def test_a_source_with_a_name_brings_its_kind_and_its_mapping(world: World, tmp_
     assert client.post("/events?sorce=x", json=group(alert())).status_code == 400
 
 
-def test_a_store_that_does_not_answer_is_a_503_that_may_come_again(world: World) -> None:
+def test_a_store_that_does_not_answer_is_a_503_that_may_come_again(world: ApiSite) -> None:
     body = group(alert())
     world.store.breaks_after(1)  # the token can still be read
     answer = sending(world).post("/events", json=body)
@@ -173,7 +173,7 @@ def test_a_store_that_does_not_answer_is_a_503_that_may_come_again(world: World)
     assert sending(world).post("/events", json=body).json()["accepted"] == 1
 
 
-def test_old_events_are_forgotten_after_their_days(world: World) -> None:
+def test_old_events_are_forgotten_after_their_days(world: ApiSite) -> None:
     sending(world).post("/events", json=group(alert()))
     world.clock.advance(29 * 86_400)
     world.plane.tick("event_keeping")
@@ -184,5 +184,5 @@ def test_old_events_are_forgotten_after_their_days(world: World) -> None:
 
 
 @pytest.mark.parametrize("address", ["/events/", "/events/a/b", "/eventsa"])
-def test_an_address_beside_that_of_events_takes_none(world: World, address: str) -> None:
+def test_an_address_beside_that_of_events_takes_none(world: ApiSite, address: str) -> None:
     assert sending(world).post(address, json=group(alert())).status_code == 404

@@ -5,12 +5,12 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import ACTUATED_KINDS, Source, Tier
 from fleetwarden.testing import a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
 def free(tmp_path):
-    made = World(tmp_path, a_service("web", replicas=2, version="1"), tier=Tier.AUTO)
+    made = ApiSite(tmp_path, a_service("web", replicas=2, version="1"), tier=Tier.AUTO)
     made.substrate.boot("web", 2, version="1")
     made.look()
     yield made

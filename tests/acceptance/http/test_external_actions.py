@@ -10,42 +10,42 @@ from fleetwarden.domain.fleet import Mode
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.testing import a_fleet, a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 OPERATOR, APPROVER, ADMIN = Role.OPERATOR, Role.APPROVER, Role.ADMIN
 
 
 @pytest.fixture
-def free(world: World) -> World:
+def free(world: ApiSite) -> ApiSite:
     """Everything is allowed."""
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     return world
 
 
-def ask(world: World, target: str = "model-7", role: Role = OPERATOR, **more: Any) -> Any:
+def ask(world: ApiSite, target: str = "model-7", role: Role = OPERATOR, **more: Any) -> Any:
     body = {"kind": "merge_promotion", "target": target, "reason": "tests are green", **more}
     return world.client(role).post("/actions", json=body)
 
 
-def claim(world: World, said: Any, role: Role = OPERATOR) -> Any:
+def claim(world: ApiSite, said: Any, role: Role = OPERATOR) -> Any:
     return world.client(role).post(f"/actions/{said['action_id']}/claim", json={})
 
 
-def result(world: World, said: Any, role: Role = OPERATOR, **more: Any) -> Any:
+def result(world: ApiSite, said: Any, role: Role = OPERATOR, **more: Any) -> Any:
     return world.client(role).post(f"/actions/{said['action_id']}/result", json={"ok": True, **more})
 
 
-def grant(world: World, said: Any, decision: str = "approved") -> Any:
+def grant(world: ApiSite, said: Any, decision: str = "approved") -> Any:
     body = {"job_id": said["approval_id"], "decision": decision, "reason": "looked"}
     return world.client(APPROVER).post("/approvals/grant", json=body)
 
 
-def state(world: World, said: Any) -> str:
+def state(world: ApiSite, said: Any) -> str:
     return str(world.client(Role.VIEWER).get(f"/actions/{said['action_id']}").json()["state"])
 
 
 @pytest.mark.smoke
-def test_an_allowed_action_is_claimed_and_ended_once_and_recorded(free: World) -> None:
+def test_an_allowed_action_is_claimed_and_ended_once_and_recorded(free: ApiSite) -> None:
     said = ask(free, params={"version": "7", "risk": "low"}).json()
     assert (said["decision"], said["state"], said["approval_id"]) == ("allow", "authorised", None)
     claimed = claim(free, said).json()
@@ -62,7 +62,7 @@ def test_an_allowed_action_is_claimed_and_ended_once_and_recorded(free: World) -
     assert free.called() == [], "no actuator of ours has anything to do with it"
 
 
-def test_an_approval_is_queued_once_and_closed_once(world: World) -> None:
+def test_an_approval_is_queued_once_and_closed_once(world: ApiSite) -> None:
     said = ask(world, idempotency_key="k1").json()
     assert (said["decision"], said["state"]) == ("queue_approval", "waiting")
     for same in (ask(world), ask(world, idempotency_key="k1"), ask(world, idempotency_key="k2")):
@@ -86,7 +86,7 @@ def test_an_approval_is_queued_once_and_closed_once(world: World) -> None:
     assert ask(world, idempotency_key="k1").json()["state"] == "succeeded", "the same key is the same request"
 
 
-def test_a_grant_may_be_closed_by_its_result_alone(world: World) -> None:
+def test_a_grant_may_be_closed_by_its_result_alone(world: ApiSite) -> None:
     said = ask(world).json()
     grant(world, said)
     ended = result(world, said, ok=False, detail="a conflict", code="merge_conflict").json()
@@ -95,7 +95,7 @@ def test_a_grant_may_be_closed_by_its_result_alone(world: World) -> None:
     assert result(world, said).status_code == 409
 
 
-def test_a_denied_action_has_nothing_to_claim(world: World) -> None:
+def test_a_denied_action_has_nothing_to_claim(world: ApiSite) -> None:
     world.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     said = ask(world).json()
     assert (said["decision"], said["action_id"], said["approval_id"]) == ("deny", None, None)
@@ -106,7 +106,7 @@ def test_a_denied_action_has_nothing_to_claim(world: World) -> None:
 
 
 @pytest.mark.parametrize("granted", [True, False])
-def test_policy_is_evaluated_again_at_the_claim(world: World, granted: bool) -> None:
+def test_policy_is_evaluated_again_at_the_claim(world: ApiSite, granted: bool) -> None:
     if not granted:
         world.configuration.declare(policy=a_policy(Tier.AUTO))
     said = ask(world).json()
@@ -127,7 +127,7 @@ def test_policy_is_evaluated_again_at_the_claim(world: World, granted: bool) -> 
     assert world.client().get("/executions").json()["items"] == []
 
 
-def test_a_claimed_action_is_never_superseded(world: World) -> None:
+def test_a_claimed_action_is_never_superseded(world: ApiSite) -> None:
     first = ask(world, params={"version": "7"}).json()
     grant(world, first)
     assert claim(world, first).json()["state"] == "running"
@@ -144,7 +144,7 @@ def test_a_claimed_action_is_never_superseded(world: World) -> None:
     assert world.client().get(f"/approvals/{first['approval_id']}").json()["status"] == "closed"
 
 
-def test_a_notifying_tier_notifies_at_the_claim(world: World) -> None:
+def test_a_notifying_tier_notifies_at_the_claim(world: ApiSite) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO_NOTIFY))
     said = ask(world).json()
 
@@ -156,7 +156,7 @@ def test_a_notifying_tier_notifies_at_the_claim(world: World) -> None:
     assert any("goes ahead, executed by operator-person" in one for one in told())
 
 
-def test_only_its_claimant_says_how_it_ended(free: World) -> None:
+def test_only_its_claimant_says_how_it_ended(free: ApiSite) -> None:
     said = ask(free).json()
     claim(free, said)
     refused = result(free, said, ADMIN)
@@ -164,7 +164,7 @@ def test_only_its_claimant_says_how_it_ended(free: World) -> None:
     assert state(free, said) == "running"
 
 
-def test_a_claim_that_is_never_answered_becomes_an_unknown_outcome_and_is_not_claimed_again(free: World) -> None:
+def test_a_claim_that_is_never_answered_becomes_an_unknown_outcome_and_is_not_claimed_again(free: ApiSite) -> None:
     said = ask(free).json()
     claim(free, said)
     free.clock.advance(3599)
@@ -184,7 +184,7 @@ def test_a_claim_that_is_never_answered_becomes_an_unknown_outcome_and_is_not_cl
     assert state(free, said) == "succeeded"
 
 
-def test_a_late_result_of_its_claimant_ends_an_unknown_outcome(free: World) -> None:
+def test_a_late_result_of_its_claimant_ends_an_unknown_outcome(free: ApiSite) -> None:
     said = ask(free).json()
     claim(free, said)
     free.clock.advance(3601)
@@ -193,7 +193,7 @@ def test_a_late_result_of_its_claimant_ends_an_unknown_outcome(free: World) -> N
     assert result(free, said).status_code == 409
 
 
-def test_an_authorisation_expires(world: World) -> None:
+def test_an_authorisation_expires(world: ApiSite) -> None:
     waits = ask(world, "model-8").json()
     grant(world, waits)
     world.clock.advance(86_401)
@@ -207,7 +207,7 @@ def test_an_authorisation_expires(world: World) -> None:
     assert state(world, said) == "lapsed"
 
 
-def test_allowed_actions_use_the_budget_even_if_unclaimed(free: World) -> None:
+def test_allowed_actions_use_the_budget_even_if_unclaimed(free: ApiSite) -> None:
     free.configuration.declare(policy=a_policy(Tier.AUTO, rate=(3, 3600)))
     verdicts = [ask(free).json()["decision"] for _ in range(4)]
     assert verdicts == ["allow", "allow", "allow", "deny"]
@@ -230,21 +230,21 @@ def test_allowed_actions_use_the_budget_even_if_unclaimed(free: World) -> None:
     ],
 )
 def test_an_invalid_request_is_refused_without_a_decision(
-    free: World, body: dict[str, Any], status: int, code: str
+    free: ApiSite, body: dict[str, Any], status: int, code: str
 ) -> None:
     answer = ask(free, **body)
     assert (answer.status_code, answer.json()["code"]) == (status, code), answer.text
     assert free.client().get("/decisions").json()["items"] == []
 
 
-def test_the_same_key_with_another_body_is_a_conflict(free: World) -> None:
+def test_the_same_key_with_another_body_is_a_conflict(free: ApiSite) -> None:
     ask(free, idempotency_key="k1")
     for other in ({"params": {"version": "8"}}, {"reason": "another"}, {"kind": "merge_other"}):
         refused = ask(free, idempotency_key="k1", **other)
         assert (refused.status_code, refused.json()["code"]) == (409, "outbox_conflict"), other
 
 
-def test_a_group_scoped_role_cannot_propose_outside_its_group(free: World) -> None:
+def test_a_group_scoped_role_cannot_propose_outside_its_group(free: ApiSite) -> None:
     limited = free.client_of(free.token("shopper", "operator:shop"))
     body = {"kind": "merge_promotion", "target": "model-7", "reason": "green"}
     assert limited.post("/actions", json=body).status_code == 403
@@ -253,7 +253,7 @@ def test_a_group_scoped_role_cannot_propose_outside_its_group(free: World) -> No
     assert free.client(Role.VIEWER).post(f"/actions/{said['action_id']}/result", json={"ok": True}).status_code == 403
 
 
-def test_nothing_is_claimed_while_the_store_is_down(free: World) -> None:
+def test_nothing_is_claimed_while_the_store_is_down(free: ApiSite) -> None:
     said = ask(free).json()
     free.store.breaks_after(1)  # the token is read
     assert claim(free, said).status_code == 503
@@ -262,7 +262,7 @@ def test_nothing_is_claimed_while_the_store_is_down(free: World) -> None:
     assert ask(free, "model-9").json()["decision"] == "allow"
 
 
-def test_a_fleet_record_is_not_shown_as_an_external_action(free: World) -> None:
+def test_a_fleet_record_is_not_shown_as_an_external_action(free: ApiSite) -> None:
     free.substrate.boot("web", 2)
     free.look()
     body = {"kind": "restart_service", "target": "web", "reason": "stuck"}
@@ -272,7 +272,7 @@ def test_a_fleet_record_is_not_shown_as_an_external_action(free: World) -> None:
     assert free.client().get(f"/actions/{said['decision_id']}").status_code == 404
 
 
-def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: World) -> None:
+def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: ApiSite) -> None:
     world.substrate.boot("web", 2)
     world.look()
     params = {
@@ -299,7 +299,7 @@ def test_a_custom_kind_with_arbitrary_params_is_shown_everywhere(world: World) -
             assert result(world, said, ok=False, detail="no").json()["state"] == "failed"
 
 
-def test_a_custom_kind_can_be_frozen_once_the_ledger_or_a_rule_knows_it(free: World) -> None:
+def test_a_custom_kind_can_be_frozen_once_the_ledger_or_a_rule_knows_it(free: ApiSite) -> None:
     said, other = ask(free).json(), ask(free, "model-8", kind="restart_pods").json()
     frozen = free.client(OPERATOR).post("/freeze", json={"on": True, "kind": "merge_promotion", "reason": "incident"})
     assert [(one["scope"], one["value"]) for one in frozen.json()["freezes"]] == [("kind", "merge_promotion")]
@@ -318,7 +318,7 @@ def test_a_custom_kind_can_be_frozen_once_the_ledger_or_a_rule_knows_it(free: Wo
 
 
 @pytest.mark.parametrize("mode", [Mode.DRY_RUN, Mode.OBSERVE])
-def test_nothing_is_authorised_for_a_service_that_is_not_live(free: World, mode: Mode) -> None:
+def test_nothing_is_authorised_for_a_service_that_is_not_live(free: ApiSite, mode: Mode) -> None:
     said = ask(free, target="web").json()
     assert said["state"] == "authorised"
     free.configuration.declare(fleet=a_fleet(a_service("web", replicas=2, mode=mode)))

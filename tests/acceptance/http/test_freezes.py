@@ -7,12 +7,12 @@ import pytest
 from fleetwarden.app.auth.identity import Role, local_admin
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
 def free(tmp_path):
-    made = World(tmp_path, a_service("web", replicas=2), tier=Tier.AUTO)
+    made = ApiSite(tmp_path, a_service("web", replicas=2), tier=Tier.AUTO)
     made.substrate.boot("web", 2)
     made.look()
     yield made

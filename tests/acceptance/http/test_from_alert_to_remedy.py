@@ -9,7 +9,7 @@ import pytest
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.testing import a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 ALERTMANAGER: dict[str, Any] = {
     "version": "4",
@@ -60,16 +60,16 @@ GENERIC = {"service": "shop", "severity": "critical", "status": "down", "summary
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def world(tmp_path: Path) -> Iterator[ApiSite]:
     """`shop` runs and was seen; everything is allowed."""
-    made = World(tmp_path, a_service("shop"), tier=Tier.AUTO)
+    made = ApiSite(tmp_path, a_service("shop"), tier=Tier.AUTO)
     made.substrate.boot("shop")
     made.clock.advance(1)
     yield made
     made.close()
 
 
-def answered(world: World, event: str) -> dict[str, Any]:
+def answered(world: ApiSite, event: str) -> dict[str, Any]:
     """The event once its playbook waits for the watch, or has ended."""
     for _ in range(8):
         for tick in ("worker", "action_executor", "fleet_reconciler"):
@@ -81,7 +81,7 @@ def answered(world: World, event: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("body", [ALERTMANAGER, KUMA, GRAFANA, PORTAINER, GENERIC])
 @pytest.mark.smoke
-def test_a_down_alert_makes_the_playbook_restart_once(world: World, body: dict[str, Any]) -> None:
+def test_a_down_alert_makes_the_playbook_restart_once(world: ApiSite, body: dict[str, Any]) -> None:
     world.substrate.crash("shop", 0)
     sender = world.client(Role.INGEST)
     told = sender.post("/events", json=body)
@@ -98,7 +98,7 @@ def test_a_down_alert_makes_the_playbook_restart_once(world: World, body: dict[s
     assert found["remediation_status"] in ("running", "succeeded", "recovered")
 
 
-def test_a_service_that_is_well_is_left_alone_and_the_end_closes_the_alert(world: World) -> None:
+def test_a_service_that_is_well_is_left_alone_and_the_end_closes_the_alert(world: ApiSite) -> None:
     sender = world.client(Role.INGEST)
     [event] = sender.post("/events", json=ALERTMANAGER).json()["events"]
     assert answered(world, event["event_id"])["remediation_status"] == "recovered"

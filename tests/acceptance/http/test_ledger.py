@@ -15,7 +15,7 @@ from fleetwarden.ledger_verifier import Report, Verifier
 from fleetwarden.ports.configuration import SourceText
 from fleetwarden.ports.stores import Tx
 from tests.acceptance.http.test_reading import busy
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def eventful(tmp_path: Any) -> Any:
     made.close()
 
 
-def verified(world: World, role: Role = Role.VIEWER) -> tuple[Report, list[Any]]:
+def verified(world: ApiSite, role: Role = Role.VIEWER) -> tuple[Report, list[Any]]:
     client, cursor, items = world.client(role), None, []
     verifier = Verifier()
     while True:
@@ -40,7 +40,7 @@ def verified(world: World, role: Role = Role.VIEWER) -> tuple[Report, list[Any]]
             return verifier.end(), items
 
 
-def test_the_ledger_verifies_before_and_after_sealing(eventful: World) -> None:
+def test_the_ledger_verifies_before_and_after_sealing(eventful: ApiSite) -> None:
     before, _ = verified(eventful)
     eventful.plane.tick("ledger_sealer")
     after, items = verified(eventful)
@@ -52,11 +52,11 @@ def test_the_ledger_verifies_before_and_after_sealing(eventful: World) -> None:
 
 
 @pytest.mark.parametrize("cursor", ["", "7", "sealed:1:1", "stray-tokens:0:0:0", "text:0:0:XY", "sealed:-1:0:0"])
-def test_an_invalid_cursor_is_refused(eventful: World, cursor: str) -> None:
+def test_an_invalid_cursor_is_refused(eventful: ApiSite, cursor: str) -> None:
     assert eventful.client().get("/ledger/export", params={"cursor": cursor}).status_code == 400
 
 
-def test_a_registry_is_for_administrators_and_left_out_of_exports(eventful: World) -> None:
+def test_a_registry_is_for_administrators_and_left_out_of_exports(eventful: ApiSite) -> None:
     secret = "version: 1\nservices: [{name: web, env: {TOKEN: hunter2}}]\n"
 
     def keep(tx: Tx) -> dict[str, str]:
@@ -77,7 +77,7 @@ def test_a_registry_is_for_administrators_and_left_out_of_exports(eventful: Worl
 
 
 def test_the_policy_text_is_kept_before_the_first_decision_under_it(tmp_path: Any) -> None:
-    world = World(tmp_path)
+    world = ApiSite(tmp_path)
     policy = world.configuration.current().policy
     text = SourceText(kind="policy", name="policy.yml", body="version: 1\n", digest=digest(b"version: 1\n"))
     kinds = ("start_service", "scale_service", "restart_service")

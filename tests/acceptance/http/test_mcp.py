@@ -12,7 +12,7 @@ from fleetwarden.cli.client import as_error
 from fleetwarden.domain.actions import Tier
 from fleetwarden.mcp_server import create_server
 from fleetwarden.testing import a_fleet, a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 from tests.controllers.scaling import scaled
 
 
@@ -143,7 +143,7 @@ def test_no_reply_to_a_default_call_exceeds_8000_characters_at_200_services(tmp_
     names = [f"a-service-with-a-name-as-long-as-helm-makes-them-{number:03}" for number in range(200)]
     first, services = names[0], [a_service(name, replicas=3) for name in names[1:]]
     with closing(
-        World(tmp_path, a_service(first, replicas=20), *services, settings={"FLEET_STORM_MIN": "999"})
+        ApiSite(tmp_path, a_service(first, replicas=20), *services, settings={"FLEET_STORM_MIN": "999"})
     ) as world:
         world.configuration.declare(policy=a_policy(Tier.APPROVAL_REQUIRED))
         for name in names:

@@ -9,7 +9,7 @@ import pytest
 
 from fleetwarden.app.auth.identity import Role
 from fleetwarden.ports.stores import Tx
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 SECRET = "CANARY" + "3" * 12
 
@@ -35,19 +35,19 @@ def hook() -> Iterator[str]:
 
 
 @pytest.fixture
-def world(tmp_path: Path, hook: str) -> Iterator[World]:
+def world(tmp_path: Path, hook: str) -> Iterator[ApiSite]:
     (tmp_path / "good.url").write_text(f"{hook}/good")
     (tmp_path / "notify.yml").write_text(
         "version: 1\n"
         f"targets: {{good: {{url_file: good.url}}, bad: {{url: '{hook}/bad'}}}}\n"
         "routes: [{severity: critical, to: [good, bad]}]\n"
     )
-    made = World(tmp_path)
+    made = ApiSite(tmp_path)
     yield made
     made.close()
 
 
-def tell(world: World) -> None:
+def tell(world: ApiSite) -> None:
     def write(tx: Tx) -> None:
         tx.journal.write(topic="notice", actor="gate", subject="web", severity="critical", summary="web is down")
 
@@ -56,7 +56,7 @@ def tell(world: World) -> None:
 
 
 @pytest.mark.smoke
-def test_sent_and_queued_messages_are_listed_without_addresses(world: World) -> None:
+def test_sent_and_queued_messages_are_listed_without_addresses(world: ApiSite) -> None:
     tell(world)
     client = world.client(Role.VIEWER)
     listed = client.get("/messages").json()["items"]
@@ -78,7 +78,7 @@ def test_sent_and_queued_messages_are_listed_without_addresses(world: World) -> 
     assert SECRET not in "".join(everything) + metrics
 
 
-def test_a_test_message_reports_its_result(world: World) -> None:
+def test_a_test_message_reports_its_result(world: ApiSite) -> None:
     client = world.client(Role.OPERATOR)
     assert client.post("/notify/test", json={"target": "good"}).json() == {
         "target": "good",
@@ -91,7 +91,7 @@ def test_a_test_message_reports_its_result(world: World) -> None:
     assert world.client(Role.VIEWER).post("/notify/test", json={"target": "good"}).status_code == 403
 
 
-def test_a_bad_file_is_a_warning_and_the_last_good_one_holds(world: World, tmp_path: Path) -> None:
+def test_a_bad_file_is_a_warning_and_the_last_good_one_holds(world: ApiSite, tmp_path: Path) -> None:
     (tmp_path / "notify.yml").write_text("version: 1\nrouts: []\n")
     world.plane.tick("configuration")
     warnings = world.client(Role.VIEWER).get("/status").json()["warnings"]

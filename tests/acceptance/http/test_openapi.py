@@ -17,18 +17,18 @@ from schemathesis.specs.openapi import checks
 from fleetwarden.app.auth.identity import Role
 from tests.acceptance.http.test_reading import busy
 from tests.acceptance.http.test_roles import MATRIX
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiSite]:
     world = busy(tmp_path_factory.mktemp("openapi"))
     yield world
     world.close()
 
 
 @pytest.fixture(scope="module")
-def api(served: World) -> Any:
+def api(served: ApiSite) -> Any:
     return schemathesis.openapi.from_asgi("/api/openapi.json", served.app)
 
 
@@ -90,7 +90,7 @@ def storable(value):
 @pytest.mark.slow
 @pytest.mark.parametrize(("method", "path", "mode"), CASES)
 def test_generated_requests_are_answered_as_documented(
-    served: World, api: Any, method: str, path: str, mode: GenerationMode
+    served: ApiSite, api: Any, method: str, path: str, mode: GenerationMode
 ) -> None:
     excluded = [checks.positive_data_acceptance] if (method, path) in LOOSE else []
     headers = {"Authorization": f"Bearer {served.secrets[Role.ADMIN]}"}
@@ -115,7 +115,7 @@ def problems_of(document: dict[str, Any], path: str, status: int, body: Any) -> 
     return [f"{one.instance_path}: {one.message}" for one in jsonschema_rs.validator_for(schema).iter_errors(body)]
 
 
-def test_answers_about_a_fleet_in_which_much_has_happened_have_the_documented_shapes(served: World) -> None:
+def test_answers_about_a_fleet_in_which_much_has_happened_have_the_documented_shapes(served: ApiSite) -> None:
     client, document = served.client(), served.app.openapi()
     client.post("/freeze", json={"on": True, "reason": "lunch", "for_s": 60})
     rule = {"kind": "restart_service", "target": "web", "tier": "auto"}
@@ -145,7 +145,7 @@ def test_answers_about_a_fleet_in_which_much_has_happened_have_the_documented_sh
     assert asked > 60
 
 
-def test_a_new_token_and_a_revoked_one_have_the_documented_shapes(served: World) -> None:
+def test_a_new_token_and_a_revoked_one_have_the_documented_shapes(served: ApiSite) -> None:
     client, document = served.client(), served.app.openapi()
     made = client.post("/tokens", json={"name": "fresh", "roles": ["viewer", "approver"], "for_s": 60})
     revoked = client.delete("/tokens/fresh")

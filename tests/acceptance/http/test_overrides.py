@@ -7,13 +7,13 @@ from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.testing import a_fleet, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
 def free(tmp_path):
     """A world where policy lets everything be done; `web` runs with its two replicas."""
-    made = World(tmp_path, a_service("web", replicas=2), a_service("api"), tier=Tier.AUTO)
+    made = ApiSite(tmp_path, a_service("web", replicas=2), a_service("api"), tier=Tier.AUTO)
     made.substrate.boot("web", 2)
     made.substrate.boot("api", 1)
     made.look()
@@ -74,7 +74,7 @@ def test_an_override_ends_by_itself_and_says_so(free):
 
 
 def test_an_override_passes_the_policy_gate_without_self_approval(tmp_path):
-    world = World(tmp_path, a_service("web", replicas=1))
+    world = ApiSite(tmp_path, a_service("web", replicas=1))
     try:
         world.substrate.boot("web", 1)
         world.look()
@@ -96,7 +96,7 @@ def test_an_override_passes_the_policy_gate_without_self_approval(tmp_path):
 
 def test_only_an_override_sets_the_count_of_a_service_with_a_scaling_block(tmp_path):
     scaled = a_service("web", replicas=1, scaling=ScalingBlock(line=3))
-    world = World(tmp_path, scaled, tier=Tier.AUTO)
+    world = ApiSite(tmp_path, scaled, tier=Tier.AUTO)
     try:
         world.substrate.boot("web", 2)
         world.look()
@@ -139,7 +139,7 @@ def test_an_override_that_makes_no_sense_is_refused_and_changes_nothing(free, na
     ],
 )
 def test_an_override_that_could_have_no_effect_is_refused_naming_why(tmp_path, fields, says):
-    world = World(tmp_path, a_service("web", **fields), tier=Tier.AUTO)
+    world = ApiSite(tmp_path, a_service("web", **fields), tier=Tier.AUTO)
     try:
         for body in ({"replicas": 2}, {"state": "stopped"}):
             refused = put(world, **body)

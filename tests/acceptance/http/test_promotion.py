@@ -10,7 +10,7 @@ from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.errors import Retryable
 from fleetwarden.promotion import GovernedAutoMerger, MergeState, PlaneActions
 from fleetwarden.testing import a_policy
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 class Pipeline:
@@ -49,7 +49,7 @@ def pipeline() -> Pipeline:
     return Pipeline()
 
 
-def merger(world: World, pipeline: Pipeline) -> tuple[GovernedAutoMerger, Flaky]:
+def merger(world: ApiSite, pipeline: Pipeline) -> tuple[GovernedAutoMerger, Flaky]:
     way = Flaky(world.plane, "pipeline")
     return GovernedAutoMerger(way, pipeline.merge), way
 
@@ -58,12 +58,12 @@ def ask(one: GovernedAutoMerger, revision: str = "1a2b", **more: Any) -> Any:
     return one.promote("model-7", {"revision": revision}, reason="tests are green", **more)
 
 
-def decide(world: World, approval: str, decision: str) -> None:
+def decide(world: ApiSite, approval: str, decision: str) -> None:
     body = {"job_id": approval, "decision": decision, "reason": "looked"}
     assert world.client(Role.APPROVER).post("/approvals/grant", json=body).status_code == 200
 
 
-def test_an_allowed_merge_runs_once(world: World, pipeline: Pipeline) -> None:
+def test_an_allowed_merge_runs_once(world: ApiSite, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
     told = ask(one)
@@ -75,7 +75,7 @@ def test_an_allowed_merge_runs_once(world: World, pipeline: Pipeline) -> None:
     assert (row["kind"], row["ok"], row["source"]) == ("merge_promotion", True, "api")
 
 
-def test_a_grant_is_waited_for_and_a_no_is_a_no(world: World, pipeline: Pipeline) -> None:
+def test_a_grant_is_waited_for_and_a_no_is_a_no(world: ApiSite, pipeline: Pipeline) -> None:
     one, _ = merger(world, pipeline)
     asked = ask(one)
     assert (asked.state, asked.merged, pipeline.made) == (MergeState.WAITING, False, [])
@@ -90,7 +90,7 @@ def test_a_grant_is_waited_for_and_a_no_is_a_no(world: World, pipeline: Pipeline
     assert pipeline.made == ["model-7"]
 
 
-def test_a_freeze_blocks_approved_actions(world: World, pipeline: Pipeline) -> None:
+def test_a_freeze_blocks_approved_actions(world: ApiSite, pipeline: Pipeline) -> None:
     one, _ = merger(world, pipeline)
     decide(world, ask(one).approval_id, "approved")
     world.client(Role.OPERATOR).post("/freeze", json={"on": True, "reason": "an incident"})
@@ -101,7 +101,7 @@ def test_a_freeze_blocks_approved_actions(world: World, pipeline: Pipeline) -> N
     assert ask(one).merged
 
 
-def test_a_request_made_during_a_freeze_waits_for_its_end(world: World, pipeline: Pipeline) -> None:
+def test_a_request_made_during_a_freeze_waits_for_its_end(world: ApiSite, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     world.client(Role.OPERATOR).post("/freeze", json={"on": True, "reason": "an incident"})
     one, _ = merger(world, pipeline)
@@ -116,7 +116,7 @@ def test_a_request_made_during_a_freeze_waits_for_its_end(world: World, pipeline
     assert ask(one, "9f").state is MergeState.BLOCKED, "what policy forbids is no hold that ends"
 
 
-def test_a_failed_merge_is_reported_and_not_retried(world: World, pipeline: Pipeline) -> None:
+def test_a_failed_merge_is_reported_and_not_retried(world: ApiSite, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
     pipeline.fails = True
@@ -128,7 +128,7 @@ def test_a_failed_merge_is_reported_and_not_retried(world: World, pipeline: Pipe
     assert pipeline.made == ["model-7", "model-7"]
 
 
-def test_a_lost_claim_merges_nothing_and_a_lost_report_is_resent(world: World, pipeline: Pipeline) -> None:
+def test_a_lost_claim_merges_nothing_and_a_lost_report_is_resent(world: ApiSite, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, way = merger(world, pipeline)
     way.lost = ("claim",)
@@ -149,7 +149,7 @@ def test_a_lost_claim_merges_nothing_and_a_lost_report_is_resent(world: World, p
     assert states["model-8"] == "executed"
 
 
-def test_nothing_is_merged_without_a_reachable_plane(world: World, pipeline: Pipeline) -> None:
+def test_nothing_is_merged_without_a_reachable_plane(world: ApiSite, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, _ = merger(world, pipeline)
     world.store.breaks_after(0)
@@ -177,7 +177,7 @@ class Unspeakable(Exception):
         (Unspeakable(), "Unspeakable: Unspeakable"),
     ],
 )
-def test_a_merge_outcome_is_recorded_with_any_message(world: World, said: Any, detail: str) -> None:
+def test_a_merge_outcome_is_recorded_with_any_message(world: ApiSite, said: Any, detail: str) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
 
     def merge(target: str, params: Mapping[str, Any]) -> Any:
@@ -192,7 +192,7 @@ def test_a_merge_outcome_is_recorded_with_any_message(world: World, said: Any, d
     assert (shown["ok"], shown["detail"]) == (told.merged, detail)
 
 
-def test_an_unacknowledged_merge_outcome_is_resent_even_after_its_deadline(world: World, pipeline: Pipeline) -> None:
+def test_an_unacknowledged_merge_outcome_is_resent_even_after_its_deadline(world: ApiSite, pipeline: Pipeline) -> None:
     world.configuration.declare(policy=a_policy(Tier.AUTO))
     one, way = merger(world, pipeline)
     way.lost = ("report",)

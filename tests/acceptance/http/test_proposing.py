@@ -8,13 +8,13 @@ from fleetwarden.app.auth.identity import Role
 from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import Mode
 from fleetwarden.testing import a_fleet, a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 OPERATOR, ADMIN = Role.OPERATOR, Role.ADMIN
 
 
 @pytest.fixture
-def free(world: World) -> World:
+def free(world: ApiSite) -> ApiSite:
     """Two replicas of `web` run, and everything is allowed."""
     world.substrate.boot("web", 2)
     world.configuration.declare(policy=a_policy(Tier.AUTO))
@@ -22,12 +22,12 @@ def free(world: World) -> World:
     return world
 
 
-def propose(world: World, kind: str, role: Role = OPERATOR, **more: Any) -> Any:
+def propose(world: ApiSite, kind: str, role: Role = OPERATOR, **more: Any) -> Any:
     body = {"kind": kind, "target": "web", "reason": "maintenance", **more}
     return world.client(role).post("/actions", json=body)
 
 
-def test_an_allowed_proposal_is_done_once_and_attributed_to_its_person(free: World) -> None:
+def test_an_allowed_proposal_is_done_once_and_attributed_to_its_person(free: ApiSite) -> None:
     said = propose(free, "restart_service").json()
     assert (said["decision"], said["requested_by"], said["approval_id"]) == ("allow", "operator-person", None)
     free.work()
@@ -42,7 +42,7 @@ def test_an_allowed_proposal_is_done_once_and_attributed_to_its_person(free: Wor
     assert "operator" not in {one["actor"] for one in journal}
 
 
-def test_the_same_key_is_the_same_request_and_with_another_body_a_conflict(free: World) -> None:
+def test_the_same_key_is_the_same_request_and_with_another_body_a_conflict(free: ApiSite) -> None:
     first = propose(free, "restart_service", idempotency_key="k1").json()
     free.work()
     again = propose(free, "restart_service", idempotency_key="k1")
@@ -65,7 +65,7 @@ def test_the_same_key_is_the_same_request_and_with_another_body_a_conflict(free:
     assert free.called() == ["restart_service web"] * 2
 
 
-def test_an_approval_is_queued_with_its_quorum_and_excludes_the_requester(world: World) -> None:
+def test_an_approval_is_queued_with_its_quorum_and_excludes_the_requester(world: ApiSite) -> None:
     world.substrate.boot("web", 2)
     world.look()
     both = world.client_of(world.token("ada", Role.OPERATOR, Role.APPROVER, person="ada"))
@@ -98,7 +98,7 @@ def test_an_approval_is_queued_with_its_quorum_and_excludes_the_requester(world:
     ],
 )
 def test_an_invalid_proposal_is_refused_without_a_decision(
-    free: World, body: dict[str, Any], status: int, code: str
+    free: ApiSite, body: dict[str, Any], status: int, code: str
 ) -> None:
     before = len(free.client().get("/decisions").json()["items"])
     asked = {"kind": "restart_service", "target": "web", "reason": "maintenance", **body}
@@ -108,7 +108,7 @@ def test_an_invalid_proposal_is_refused_without_a_decision(
 
 
 @pytest.mark.parametrize("replicas", [True, "3", -1, 1.5, None])
-def test_a_count_that_is_none_is_denied_on_record(free: World, replicas: Any) -> None:
+def test_a_count_that_is_none_is_denied_on_record(free: ApiSite, replicas: Any) -> None:
     said = propose(free, "scale_service", params={"replicas": replicas}).json()
     assert (said["decision"], said["action_id"]) == ("deny", None)
     assert "replicas" in said["reason"]
@@ -124,7 +124,7 @@ def test_a_count_that_is_none_is_denied_on_record(free: World, replicas: Any) ->
     ],
 )
 def test_a_stop_and_a_count_are_held_by_an_override_of_the_person(
-    free: World, kind: str, params: dict[str, Any], asked: dict[str, Any]
+    free: ApiSite, kind: str, params: dict[str, Any], asked: dict[str, Any]
 ) -> None:
     said = propose(free, kind, params=params).json()
     assert "override" in said["held"]
@@ -139,7 +139,7 @@ def test_a_stop_and_a_count_are_held_by_an_override_of_the_person(
     assert free.called() == [f"{kind} web"]
 
 
-def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World) -> None:
+def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: ApiSite) -> None:
     propose(free, "scale_service", params={"replicas": 3})
     free.work()
     free.clock.advance(60)
@@ -156,7 +156,7 @@ def test_a_start_after_a_stop_persists_and_keeps_the_requested_count(free: World
     assert free.called()[-1] == "start_service web", said
 
 
-def test_a_dry_run_holds_nothing(free: World) -> None:
+def test_a_dry_run_holds_nothing(free: ApiSite) -> None:
     free.configuration.declare(fleet=a_fleet(a_service("web", replicas=2, mode=Mode.DRY_RUN)))
     said = propose(free, "stop_service").json()
     assert (said["dry_run"], said["held"]) == (True, None)
@@ -165,13 +165,13 @@ def test_a_dry_run_holds_nothing(free: World) -> None:
     assert free.called() == []
 
 
-def test_a_version_that_is_not_declared_is_not_deployed_only_to_be_put_back(free: World) -> None:
+def test_a_version_that_is_not_declared_is_not_deployed_only_to_be_put_back(free: ApiSite) -> None:
     refused = propose(free, "deploy_service", params={"version": "9"})
     assert (refused.status_code, refused.json()["code"]) == (409, "not_declared")
     assert free.called() == []
 
 
-def test_break_glass_bypasses_freezes_and_notifies(free: World) -> None:
+def test_break_glass_bypasses_freezes_and_notifies(free: ApiSite) -> None:
     free.client().post("/freeze", json={"on": True, "reason": "audit"})
     free.configuration.freeze("/somewhere/FREEZE")
     held = propose(free, "restart_service", ADMIN).json()
@@ -188,7 +188,7 @@ def test_break_glass_bypasses_freezes_and_notifies(free: World) -> None:
     )
 
 
-def test_breaking_the_glass_never_passes_forbidden(free: World) -> None:
+def test_breaking_the_glass_never_passes_forbidden(free: ApiSite) -> None:
     free.configuration.declare(policy=a_policy(Tier.FORBIDDEN))
     said = propose(free, "restart_service", ADMIN, break_glass=True).json()
     assert said["decision"] == "deny"

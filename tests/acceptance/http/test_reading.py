@@ -10,13 +10,13 @@ from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.fleet import DesiredState, Mode
 from fleetwarden.testing import a_policy, a_service
 from fleetwarden.testing.substrate import Delivery
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 
-def busy(folder: Path) -> World:
+def busy(folder: Path) -> ApiSite:
     """A fleet in which much has happened: decisions of each verdict, actions of each end."""
     services = [a_service(name) for name in ("web", "worker", "lost")]
-    world = World(
+    world = ApiSite(
         folder, *services, a_service("dry", mode=Mode.DRY_RUN), a_service("idle", desired=DesiredState.STOPPED)
     )
     for name in ("web", "worker", "lost", "dry"):
@@ -49,7 +49,7 @@ def lived(tmp_path: Path):
 
 
 @pytest.mark.parametrize("topic", ["decisions", "executions", "actions", "journal"])
-def test_a_list_is_newest_first_and_its_pages_hold_each_item_once(lived: World, topic: str) -> None:
+def test_a_list_is_newest_first_and_its_pages_hold_each_item_once(lived: ApiSite, topic: str) -> None:
     client = lived.client()
     whole = client.get(f"/{topic}", params={"limit": 500}).json()["items"]
     assert len(whole) > 3
@@ -80,7 +80,7 @@ def test_a_list_is_newest_first_and_its_pages_hold_each_item_once(lived: World, 
         ("/work?target=web", "target", "web"),
     ],
 )
-def test_a_filter_returns_only_matching_records(lived: World, address: str, field: str, value: str) -> None:
+def test_a_filter_returns_only_matching_records(lived: ApiSite, address: str, field: str, value: str) -> None:
     client = lived.client()
     items = client.get(address).json()["items"]
     everything = client.get(address.partition("?")[0], params={"limit": 500}).json()["items"]
@@ -89,7 +89,7 @@ def test_a_filter_returns_only_matching_records(lived: World, address: str, fiel
         assert items
 
 
-def test_since_is_inclusive_in_any_zone(lived: World) -> None:
+def test_since_is_inclusive_in_any_zone(lived: ApiSite) -> None:
     client = lived.client()
     everything = client.get("/decisions", params={"limit": 500}).json()["items"]
     moment = everything[1]["at"]
@@ -102,7 +102,7 @@ def test_since_is_inclusive_in_any_zone(lived: World) -> None:
 @pytest.mark.parametrize(
     "topic", ["approvals", "decisions", "executions", "actions", "work", "reports", "freezes", "journal"]
 )
-def test_every_id_of_a_list_can_be_given_back(lived: World, topic: str) -> None:
+def test_every_id_of_a_list_can_be_given_back(lived: ApiSite, topic: str) -> None:
     client = lived.client()
     client.post("/freeze", json={"on": True})
     client.post("/freeze", json={"on": False})
@@ -115,7 +115,7 @@ def test_every_id_of_a_list_can_be_given_back(lived: World, topic: str) -> None:
         assert items
 
 
-def test_an_execution_shows_how_its_outcome_became_known(lived: World) -> None:
+def test_an_execution_shows_how_its_outcome_became_known(lived: ApiSite) -> None:
     client = lived.client()
     [unknown] = client.get("/executions", params={"target": "lost", "state": "recovery_pending"}).json()["items"]
     shown = client.get(f"/executions/{unknown['id']}").json()
@@ -123,7 +123,7 @@ def test_an_execution_shows_how_its_outcome_became_known(lived: World) -> None:
     assert shown["history"][-1]["state"] == shown["state"]
 
 
-def test_a_service_shows_desired_state_observation_decision_and_open_action(lived: World) -> None:
+def test_a_service_shows_desired_state_observation_decision_and_open_action(lived: ApiSite) -> None:
     client = lived.client()
     by_name = {one["name"]: one for one in client.get("/services").json()["items"]}
     assert list(by_name) == sorted(by_name)
@@ -136,7 +136,7 @@ def test_a_service_shows_desired_state_observation_decision_and_open_action(live
     assert client.get("/services/none").status_code == 404
 
 
-def test_an_unobserved_service_is_unknown_and_never_down(world: World) -> None:
+def test_an_unobserved_service_is_unknown_and_never_down(world: ApiSite) -> None:
     world.substrate.boot("web", 2)
     world.substrate.hidden.add("web")
     world.look()
@@ -145,7 +145,7 @@ def test_an_unobserved_service_is_unknown_and_never_down(world: World) -> None:
     assert seen["observed"] is None
 
 
-def test_explain_names_rule_numbers_evidence_and_remedy(world: World) -> None:
+def test_explain_names_rule_numbers_evidence_and_remedy(world: ApiSite) -> None:
     world.ask_for_restart()
     told = world.client().get("/services/web/explain").json()
     assert told["verdict"] == "queue_approval"
@@ -157,7 +157,7 @@ def test_explain_names_rule_numbers_evidence_and_remedy(world: World) -> None:
     assert world.client().get("/services/none/explain").status_code == 404
 
 
-def test_status_shows_controllers_and_pending_approvals(world: World) -> None:
+def test_status_shows_controllers_and_pending_approvals(world: ApiSite) -> None:
     world.ask_for_restart()
     told = world.client().get("/status").json()
     assert (told["services_total"], told["approvals_waiting"]) == (1, 1)
@@ -166,7 +166,7 @@ def test_status_shows_controllers_and_pending_approvals(world: World) -> None:
     assert told["freezes"] == []
 
 
-def test_every_time_is_rfc_3339_in_utc(lived: World) -> None:
+def test_every_time_is_rfc_3339_in_utc(lived: ApiSite) -> None:
     def times(value: object) -> list[str]:
         if isinstance(value, dict):
             own = [one for key, one in value.items() if key == "at" or key.endswith(("_at", "until", "since"))]
@@ -179,7 +179,7 @@ def test_every_time_is_rfc_3339_in_utc(lived: World) -> None:
         assert all(one.endswith("Z") and one[10] == "T" for one in found), address
 
 
-def test_head_answers_like_get_without_a_body(world: World) -> None:
+def test_head_answers_like_get_without_a_body(world: ApiSite) -> None:
     client = world.client()
     for address in ("/status", "/services/none", "/approvals"):
         got, head = client.get(address), client.head(address)
@@ -192,7 +192,7 @@ def test_head_answers_like_get_without_a_body(world: World) -> None:
 @pytest.mark.parametrize(
     "address", [f"{API}/status", f"{API}/nope", "/", "/livez", "/static/page.css", "/api/openapi.json"]
 )
-def test_no_answer_is_kept_sniffed_or_framed(refusing: World, address: str) -> None:
+def test_no_answer_is_kept_sniffed_or_framed(refusing: ApiSite, address: str) -> None:
     headers = refusing.bare.get(address).headers
     assert headers["cache-control"] == "no-store"
     assert headers["x-content-type-options"] == "nosniff"

@@ -16,13 +16,13 @@ from fleetwarden.app.settings import load_settings
 from fleetwarden.domain.errors import Misconfigured
 from fleetwarden.web import server
 from fleetwarden.web.transport.proxy import BehindProxy
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 PATIENCE_S = 30
 
 
 @contextmanager
-def served(world: World, host: str, beyond: server.Beyond) -> Iterator[str]:
+def served(world: ApiSite, host: str, beyond: server.Beyond) -> Iterator[str]:
     urls: list[str] = []
     ready, ends = threading.Event(), threading.Event()
 
@@ -51,7 +51,7 @@ def certificate(tmp_path: Path) -> tuple[Path, Path]:
     return made
 
 
-def test_with_a_certificate_it_answers_by_tls_and_only_so(world: World, certificate: tuple[Path, Path]) -> None:
+def test_with_a_certificate_it_answers_by_tls_and_only_so(world: ApiSite, certificate: tuple[Path, Path]) -> None:
     with served(world, "0.0.0.0", server.Beyond(*certificate)) as url:
         assert url.startswith("https://127.0.0.1:")
         trusting = ssl.create_default_context(cafile=str(certificate[0]))
@@ -61,7 +61,7 @@ def test_with_a_certificate_it_answers_by_tls_and_only_so(world: World, certific
             client.get(url.replace("https://", "http://") + "/livez")
 
 
-def test_a_certificate_that_cannot_be_used_is_refused_before_anything_is_served(world: World, tmp_path: Path) -> None:
+def test_a_certificate_that_cannot_be_used_is_refused_before_anything_is_served(world: ApiSite, tmp_path: Path) -> None:
     (tmp_path / "cert.pem").write_text("no certificate")
     beyond = server.Beyond(tmp_path / "cert.pem", tmp_path / "cert.pem")
     with pytest.raises(Misconfigured, match="TLS certificate or its key cannot be used"):
@@ -71,13 +71,13 @@ def test_a_certificate_that_cannot_be_used_is_refused_before_anything_is_served(
 @pytest.mark.parametrize(
     ("peer", "status"), [("10.0.0.2", 200), ("127.0.0.1", 200), ("::ffff:10.0.0.2", 200), ("10.0.1.2", 403), ("x", 403)]
 )
-def test_only_the_declared_proxy_and_this_machine_are_answered(world: World, peer: str, status: int) -> None:
+def test_only_the_declared_proxy_and_this_machine_are_answered(world: ApiSite, peer: str, status: int) -> None:
     app = BehindProxy(world.app, [ip_network("10.0.0.0/24")])
     client = TestClient(app, client=(peer, 1234), headers={"X-Forwarded-For": "10.0.0.2"})
     assert client.get("/livez").status_code == status
 
 
-def test_a_page_that_came_by_tls_through_the_proxy_gets_a_cookie_for_tls_only(world: World) -> None:
+def test_a_page_that_came_by_tls_through_the_proxy_gets_a_cookie_for_tls_only(world: ApiSite) -> None:
     app = BehindProxy(world.app, [ip_network("10.0.0.2/32")])
     form = {"token": world.token("ana", "viewer")}
     for scheme, secure in (("https", True), ("http", False)):

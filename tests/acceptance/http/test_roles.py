@@ -6,7 +6,7 @@ import pytest
 from fastapi.routing import iter_route_contexts
 
 from fleetwarden.app.auth.identity import Role
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 LOOK = {Role.VIEWER, Role.OPERATOR, Role.APPROVER, Role.ADMIN}
 OPERATE = {Role.OPERATOR, Role.ADMIN}
@@ -131,7 +131,7 @@ def address(path: str) -> str:
     return path
 
 
-def test_the_matrix_lists_every_authenticated_route(world: World) -> None:
+def test_the_matrix_lists_every_authenticated_route(world: ApiSite) -> None:
     paths = world.app.openapi()["paths"]
     secured = {
         (method, path.removeprefix(API))
@@ -142,7 +142,7 @@ def test_the_matrix_lists_every_authenticated_route(world: World) -> None:
     assert secured == set(MATRIX)
 
 
-def test_beside_these_there_are_the_probes_the_document_and_the_page(world: World) -> None:
+def test_beside_these_there_are_the_probes_the_document_and_the_page(world: ApiSite) -> None:
     asked = {f"{API}{path}" for _, path in MATRIX}
     open_to_all = {one.path for one in iter_route_contexts(world.app.routes)} - asked
     pages = {
@@ -176,7 +176,7 @@ def test_beside_these_there_are_the_probes_the_document_and_the_page(world: Worl
 
 
 @pytest.mark.parametrize("role", list(Role))
-def test_a_role_grants_only_its_own_routes(world: World, role: Role) -> None:
+def test_a_role_grants_only_its_own_routes(world: ApiSite, role: Role) -> None:
     client = world.client(role)
     for (method, path), (allowed, body) in MATRIX.items():
         answer = client.request(method, address(path), json=body)
@@ -200,7 +200,7 @@ def test_a_role_grants_only_its_own_routes(world: World, role: Role) -> None:
     ],
     ids=["none", "wrong", "empty", "another scheme", "long"],
 )
-def test_without_a_valid_token_every_route_answers_the_same(world: World, headers: dict[str, str]) -> None:
+def test_without_a_valid_token_every_route_answers_the_same(world: ApiSite, headers: dict[str, str]) -> None:
     answers = set()
     for (method, path), (_, body) in MATRIX.items():
         answer = world.bare.request(method, f"{API}{address(path)}", json=body, headers=headers)
@@ -212,12 +212,12 @@ def test_without_a_valid_token_every_route_answers_the_same(world: World, header
     assert not world.ended.is_set()
 
 
-def test_a_token_in_the_query_or_a_sessions_cookie_opens_no_route(world: World) -> None:
+def test_a_token_in_the_query_or_a_sessions_cookie_opens_no_route(world: ApiSite) -> None:
     assert world.bare.get(f"{API}/status", params={"token": world.secrets[Role.ADMIN]}).status_code == 401
     assert world.browser().http.get(f"{API}/status").status_code == 401
 
 
-def test_a_revoked_token_and_one_past_its_end_open_nothing(world: World) -> None:
+def test_a_revoked_token_and_one_past_its_end_open_nothing(world: ApiSite) -> None:
     revoked, short = (
         world.client_of(world.token("going", Role.VIEWER)),
         world.client_of(world.token("short", Role.VIEWER, for_s=60)),
@@ -228,7 +228,7 @@ def test_a_revoked_token_and_one_past_its_end_open_nothing(world: World) -> None
     assert revoked.get("/status").status_code == short.get("/status").status_code == 401
 
 
-def test_who_may_not_changes_nothing(world: World) -> None:
+def test_who_may_not_changes_nothing(world: ApiSite) -> None:
     job_id = world.ask_for_restart()
     viewer = world.client(Role.VIEWER)
     viewer.post("/approvals/grant", json={"job_id": job_id, "decision": "approved"})

@@ -21,7 +21,7 @@ from fleetwarden.web import server
 from fleetwarden.web.console import live
 from fleetwarden.web.transport import bulkheads, protocol
 from tests.acceptance.cli.world import eventually
-from tests.acceptance.http.world import API, World
+from tests.acceptance.http.world import API, ApiSite
 
 PATIENCE_S = 30
 
@@ -29,7 +29,7 @@ PATIENCE_S = 30
 class Served:
     """A world that is served on a thread until it is told to end."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: ApiSite) -> None:
         self.world = world
         self.url = ""
         self.ends = threading.Event()
@@ -63,7 +63,7 @@ class Served:
 
 
 @pytest.fixture
-def served(world: World) -> Iterator[Served]:
+def served(world: ApiSite) -> Iterator[Served]:
     made = Served(world)
     yield made
     made.ends.set()
@@ -179,7 +179,7 @@ def test_a_request_that_is_open_when_the_end_begins_gets_its_answer(
     assert answers == [200]
 
 
-def test_a_port_in_use_is_refused_with_a_hint(world: World) -> None:
+def test_a_port_in_use_is_refused_with_a_hint(world: ApiSite) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(Misconfigured) as refusal:
@@ -233,8 +233,8 @@ def test_an_ipv6_address_is_bracketed() -> None:
 MAIN = """
 import pathlib, sys
 from fleetwarden.web import server
-from tests.acceptance.http.world import World
-world = World(pathlib.Path(sys.argv[1]))
+from tests.acceptance.http.world import ApiSite
+world = ApiSite(pathlib.Path(sys.argv[1]))
 server.serve(world.plane, host="127.0.0.1", port=0, on_ready=lambda url: print(url, flush=True),
              on_shutdown=lambda: print("ending", flush=True))
 world.close()

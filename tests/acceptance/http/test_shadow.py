@@ -15,7 +15,7 @@ from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.specs.scaling import ScalingBlock
 from fleetwarden.ports.stores import Tx
 from fleetwarden.testing import a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 HOUR = 3600 * SECOND
 
@@ -27,13 +27,13 @@ def watched(name: str) -> Service:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    made = World(tmp_path, watched("web"), watched("api"), a_service("db"))
+def world(tmp_path: Path) -> Iterator[ApiSite]:
+    made = ApiSite(tmp_path, watched("web"), watched("api"), a_service("db"))
     yield made
     made.close()
 
 
-def kept(world: World) -> int:
+def kept(world: ApiSite) -> int:
     """Three hours of `web`, the last of which lasts; returns when they began."""
 
     def write(tx: Tx) -> int:
@@ -53,7 +53,7 @@ def kept(world: World) -> int:
     return world.store.transact("kept", write)
 
 
-def test_a_report_covers_the_retained_data_or_a_given_period(world: World) -> None:
+def test_a_report_covers_the_retained_data_or_a_given_period(world: ApiSite) -> None:
     begun = kept(world)
     client = world.client()
     told = client.get("/services/web/shadow").json()
@@ -67,7 +67,7 @@ def test_a_report_covers_the_retained_data_or_a_given_period(world: World) -> No
     assert (later["judged_s"], later["agreement"], later["since"]) == (3600, 1.0, since)
 
 
-def test_all_in_shadow_are_listed_by_name_page_by_page(world: World) -> None:
+def test_all_in_shadow_are_listed_by_name_page_by_page(world: ApiSite) -> None:
     kept(world)
     client = world.client()
     first = client.get("/shadow", params={"limit": 1}).json()
@@ -78,7 +78,7 @@ def test_all_in_shadow_are_listed_by_name_page_by_page(world: World) -> None:
     assert rest["items"][0] == client.get("/services/web/shadow").json()
 
 
-def test_a_service_that_is_not_in_shadow_says_so_and_one_that_never_was_is_not_found(world: World) -> None:
+def test_a_service_that_is_not_in_shadow_says_so_and_one_that_never_was_is_not_found(world: ApiSite) -> None:
     told = world.client().get("/services/db/shadow").json()
     assert (told["writer"], told["runs"], told["agreement"], told["latest"]) == (None, 0, None, None)
     assert world.client().get("/services/nobody/shadow").status_code == 404

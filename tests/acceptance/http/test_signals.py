@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from fleetwarden.app.auth.identity import Role
-from tests.acceptance.http.world import ORIGIN, World
+from tests.acceptance.http.world import ORIGIN, ApiSite
 
 SIGNALS = """\
 signals:
@@ -16,7 +16,7 @@ signals:
 @pytest.fixture
 def fed(tmp_path):
     (tmp_path / "signals.yml").write_text(SIGNALS, encoding="utf-8")
-    made = World(tmp_path)
+    made = ApiSite(tmp_path)
     made.substrate.boot("web", 2)
     made.look()
     yield made
@@ -120,7 +120,7 @@ signals:
 @pytest.fixture
 def many(tmp_path):
     (tmp_path / "signals.yml").write_text(MANY, encoding="utf-8")
-    made = World(tmp_path)
+    made = ApiSite(tmp_path)
     made.substrate.boot("web", 2)
     made.look()
     yield made

@@ -10,14 +10,14 @@ from fleetwarden.domain.actions import Tier
 from fleetwarden.domain.policy.approvers import Approvers
 from fleetwarden.domain.policy.rules import Rule
 from fleetwarden.testing import a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
-def two(tmp_path: Path) -> Iterator[World]:
+def two(tmp_path: Path) -> Iterator[ApiSite]:
     """`web` of group front and team shop, `db` of group data and team dba; changes of `db` need two of them."""
     web = a_service("web", replicas=2, group="front", owner="shop")
-    made = World(tmp_path, web, a_service("db", group="data", owner="dba"), a_service("free"))
+    made = ApiSite(tmp_path, web, a_service("db", group="data", owner="dba"), a_service("free"))
     rule = Rule(kind="*", target="db", tier=Tier.APPROVAL_REQUIRED, approvers=Approvers(count=2), where="policy.yml:2")
     made.configuration.declare(policy=a_policy(Tier.APPROVAL_REQUIRED, rule))
     for name, count in (("web", 2), ("db", 1), ("free", 1)):
@@ -27,19 +27,19 @@ def two(tmp_path: Path) -> Iterator[World]:
     made.close()
 
 
-def asked(world: World, target: str) -> dict[str, Any]:
+def asked(world: ApiSite, target: str) -> dict[str, Any]:
     body = {"kind": "restart_service", "target": target, "reason": "stuck"}
     said = world.client().post("/actions", json=body).json()
     approval: dict[str, Any] = said["approval"]
     return approval
 
 
-def answer(world: World, secret: str, approval: dict[str, Any], decision: str = "approved") -> Any:
+def answer(world: ApiSite, secret: str, approval: dict[str, Any], decision: str = "approved") -> Any:
     body = {"job_id": approval["job_id"], "decision": decision, "reason": "fine"}
     return world.client_of(secret).post("/approvals/grant", json=body)
 
 
-def test_two_of_the_owning_team_grant_and_every_step_is_visible(two: World) -> None:
+def test_two_of_the_owning_team_grant_and_every_step_is_visible(two: ApiSite) -> None:
     approval = asked(two, "db")
     assert approval["needed"] == {"count": 2, "teams": ["dba"], "nobody": False}
     ada = two.token("ada", "approver", person="ada", teams=("dba",))
@@ -62,7 +62,7 @@ def test_two_of_the_owning_team_grant_and_every_step_is_visible(two: World) -> N
     assert (again.status_code, again.json()["code"]) == (409, "already_decided")
 
 
-def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: World) -> None:
+def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: ApiSite) -> None:
     client = two.client_of(two.token("ann", "operator:front", "approver:front", person="ann", teams=("shop", "dba")))
     assert client.get("/services").status_code == 200
     for target, status in (("web", 200), ("db", 403), ("free", 403)):
@@ -101,20 +101,20 @@ def test_a_role_that_is_limited_to_a_group_changes_nothing_outside_it(two: World
         {"roles": ["approver"], "teams": [f"t{n}" for n in range(21)]},
     ],
 )
-def test_roles_and_teams_that_mean_nothing_make_no_token(two: World, body: dict[str, Any]) -> None:
+def test_roles_and_teams_that_mean_nothing_make_no_token(two: ApiSite, body: dict[str, Any]) -> None:
     before = two.client().get("/tokens").json()
     assert two.client().post("/tokens", json={"name": "fresh", **body}).status_code == 400
     assert two.client().get("/tokens").json() == before
 
 
-def test_a_token_shows_its_teams(two: World) -> None:
+def test_a_token_shows_its_teams(two: ApiSite) -> None:
     body = {"name": "fresh", "roles": ["approver:data"], "teams": ["dba", "dba"], "person": "ada"}
     made = two.client().post("/tokens", json=body).json()
     assert (made["roles"], made["teams"]) == (["approver:data"], ["dba"])
     assert two.client().get("/tokens").json()["items"][0]["teams"] == ["dba"]
 
 
-def test_several_freezes_coexist_and_each_shows_its_scope(two: World) -> None:
+def test_several_freezes_coexist_and_each_shows_its_scope(two: ApiSite) -> None:
     client = two.client()
     client.post("/freeze", json={"on": True, "group": "front", "reason": "sale", "for_s": 7200})
     body = client.post("/freeze", json={"on": True, "kind": "stop_service"}).json()
@@ -134,7 +134,7 @@ def test_several_freezes_coexist_and_each_shows_its_scope(two: World) -> None:
     assert any("the freeze of group front by admin-person expired" in one for one in told)
 
 
-def test_lifting_one_scope_leaves_the_others(two: World) -> None:
+def test_lifting_one_scope_leaves_the_others(two: ApiSite) -> None:
     client = two.client()
     client.post("/freeze", json={"on": True, "service": "db"})
     client.post("/freeze", json={"on": True, "group": "front"})
@@ -160,12 +160,12 @@ def test_lifting_one_scope_leaves_the_others(two: World) -> None:
         ({"group": ""}, 400),
     ],
 )
-def test_a_freeze_of_an_unknown_scope_is_refused(two: World, scope: dict[str, str], status: int) -> None:
+def test_a_freeze_of_an_unknown_scope_is_refused(two: ApiSite, scope: dict[str, str], status: int) -> None:
     assert two.client().post("/freeze", json={"on": True, **scope}).status_code == status
     assert two.client().get("/freeze").json()["freezes"] == []
 
 
-def test_expiry_runs_while_the_fleet_is_not_healthy(two: World) -> None:
+def test_expiry_runs_while_the_fleet_is_not_healthy(two: ApiSite) -> None:
     approval = asked(two, "db")
     two.substrate.failing = "the network is down"
     two.clock.advance(86_401)
@@ -174,7 +174,7 @@ def test_expiry_runs_while_the_fleet_is_not_healthy(two: World) -> None:
 
 
 @pytest.mark.parametrize("person", ["Ada", "ada "])
-def test_another_spelling_of_a_name_makes_no_second_voter(two: World, person: str) -> None:
+def test_another_spelling_of_a_name_makes_no_second_voter(two: ApiSite, person: str) -> None:
     two.token("ada", "approver", person="ada")
     refused = two.client().post("/tokens", json={"name": "phone", "roles": ["approver"], "person": person})
     assert refused.status_code == 409

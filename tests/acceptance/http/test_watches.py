@@ -13,12 +13,12 @@ from fleetwarden.domain.identifiers import SECOND
 from fleetwarden.domain.releases import versions
 from fleetwarden.domain.specs.watch import WatchBlock
 from fleetwarden.testing import a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    made = World(tmp_path, a_service("shop", version="1.1"), tier=Tier.AUTO)
+def world(tmp_path: Path) -> Iterator[ApiSite]:
+    made = ApiSite(tmp_path, a_service("shop", version="1.1"), tier=Tier.AUTO)
     made.substrate.boot("shop", version="1.1")
     made.look()
     made.clock.advance(1)
@@ -26,13 +26,13 @@ def world(tmp_path: Path) -> Iterator[World]:
     made.close()
 
 
-def over(world: World, times: int = 3, seconds: float = 16.0) -> None:
+def over(world: ApiSite, times: int = 3, seconds: float = 16.0) -> None:
     for _ in range(times):
         world.clock.advance(seconds)
         watch.run_deploy_watch(world.plane)
 
 
-def test_a_watch_of_ones_own_ends_as_it_saw(world: World) -> None:
+def test_a_watch_of_ones_own_ends_as_it_saw(world: ApiSite) -> None:
     begun = watch.watch_deploy(world.plane, "shop", "1.1", 30, poll_s=5, source="pipeline")
     assert begun.status is watch.WatchStatus.RUNNING
     over(world, 8, 5.5)
@@ -47,7 +47,7 @@ def test_a_watch_of_ones_own_ends_as_it_saw(world: World) -> None:
 def test_a_custom_watch_uses_the_services_settings_and_version(tmp_path: Path) -> None:
     block = WatchBlock(window_s=600, poll_s=20, grace_s=60)
     shop = a_service("shop", process=True, version="1.1", watch=block)
-    world = World(tmp_path, shop, tier=Tier.AUTO)
+    world = ApiSite(tmp_path, shop, tier=Tier.AUTO)
     try:
         begun = watch.watch_deploy(world.plane, "shop", "1.1")
         assert (begun.deadline - begun.settled, begun.poll) == (600 * SECOND, 20 * SECOND)
@@ -60,7 +60,7 @@ def test_a_custom_watch_uses_the_services_settings_and_version(tmp_path: Path) -
         world.close()
 
 
-def test_a_version_that_failed_is_in_quarantine_until_a_person_clears_it(world: World) -> None:
+def test_a_version_that_failed_is_in_quarantine_until_a_person_clears_it(world: ApiSite) -> None:
     watch.watch_deploy(world.plane, "shop", "1.1", 60, poll_s=5, on_fail="escalate")
     over(world, 1, 20.0)
     world.substrate.sicken("shop", 0)
@@ -75,14 +75,14 @@ def test_a_version_that_failed_is_in_quarantine_until_a_person_clears_it(world: 
     assert operator.post("/services/shop/quarantine/clear", json={"reason": "again"}).status_code == 404
 
 
-def test_a_later_watch_takes_the_place_of_a_running_one_visibly(world: World) -> None:
+def test_a_later_watch_takes_the_place_of_a_running_one_visibly(world: ApiSite) -> None:
     first = watch.watch_deploy(world.plane, "shop", window_s=60)
     second = watch.watch_deploy(world.plane, "shop", window_s=60)
     shown = world.client(Role.VIEWER).get(f"/watches/{first.id}").json()
     assert (shown["status"], shown["replaced_by"]) == ("replaced", second.id)
 
 
-def test_an_invalid_watch_is_refused(world: World) -> None:
+def test_an_invalid_watch_is_refused(world: ApiSite) -> None:
     with pytest.raises(NotFound, match="no service 'nobody'"):
         watch.watch_deploy(world.plane, "nobody")
     with pytest.raises(Misconfigured, match="neither rollback nor escalate"):

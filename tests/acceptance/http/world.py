@@ -81,7 +81,7 @@ class BreakableStore:
         return getattr(self._store, name)
 
 
-class World:
+class ApiSite:
     """The plane, its clock, its substrate and its files, and a client for each role."""
 
     def __init__(
@@ -183,7 +183,7 @@ class World:
 class Browser:
     """A person at the page: keeps cookies, fills in forms, follows the redirect after one."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: ApiSite) -> None:
         self.http = TestClient(world.app, base_url=ORIGIN, follow_redirects=False)
         self.led_to = "/"
 

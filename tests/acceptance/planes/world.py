@@ -16,7 +16,7 @@ from typing import Any
 
 import psycopg
 
-from tests.acceptance.cli.world import PATIENCE_S, Running, World
+from tests.acceptance.cli.world import PATIENCE_S, Running, Workspace
 
 TOKEN = "fw_the-token-of-both-hosts-0123456789"
 LEASE_S = 3.0
@@ -44,7 +44,7 @@ class Host:
         self._within = list(within)
         folder.mkdir()
         self.data = folder / "data"
-        self.world = World(folder)
+        self.world = Workspace(folder)
         self.world.env |= {"FLEET_CONFIG": str(configuration), "FLEET_DATA_DIR": str(self.data), "FLEET_HOST": name}
 
     def up(self, until: str = "Try:") -> Running:

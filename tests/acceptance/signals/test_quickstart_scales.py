@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.acceptance.cli.test_examples import bring
-from tests.acceptance.cli.world import PATIENCE_S, World, eventually
+from tests.acceptance.cli.world import PATIENCE_S, Workspace, eventually
 from tests.acceptance.events.test_quickstart_alert import moved, running, scraped_ports, world
 from tests.prometheus import free_port
 
@@ -54,7 +54,7 @@ def answering(answer: Callable[[bytes], bytes]) -> Iterator[int]:
 class Tap:
     """Stands between plane and Prometheus and notes what each pass saw: (scraped at, value), and the live workers."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: Workspace) -> None:
         self.world, self.port = world, free_port()
         self.samples: list[tuple[float, float]] = []
         self.workers: list[int] = []
@@ -76,7 +76,7 @@ class Tap:
         return body
 
 
-def queue(world: World, jobs: int) -> None:
+def queue(world: Workspace, jobs: int) -> None:
     """Make the queue this long at one stroke; its jobs are slow, so that a burst outlasts a busy machine."""
     folder, link = world.data / f"queue-{jobs}", world.data / "next"
     folder.mkdir(parents=True)
@@ -90,7 +90,7 @@ def seconds(at: str) -> float:
     return datetime.fromisoformat(at).timestamp()
 
 
-def whole_chain(world: World, intent: dict[str, Any]) -> dict[str, Any]:
+def whole_chain(world: Workspace, intent: dict[str, Any]) -> dict[str, Any]:
     """The one execution of an intent whose lineage lacks nothing."""
     chain = world.ask(f"/intents/{intent['id']}/lineage")
     assert (chain["decision"]["source"], chain["decision"]["verdict"]) == ("autoscaler", "allow")
@@ -105,7 +105,7 @@ def whole_chain(world: World, intent: dict[str, Any]) -> dict[str, Any]:
 @pytest.mark.needs("prometheus")
 @pytest.mark.deep
 def test_a_burst_raises_the_scraped_worker_at_once_and_the_drain_lowers_it_though_planes_are_killed(
-    world: World,
+    world: Workspace,
 ) -> None:
     config = moved(world, "prometheus.yml", scraped_ports(bring(world, "01-quickstart"), alerts=free_port()))
     world.write("desired-state.yml", ONLY_THE_WORKER)
@@ -167,7 +167,7 @@ signals: {jobs: {kind: queue, query: jobs, aggregation: fleet_total, unit: jobs,
 """
 
 
-def health(world: World) -> Any:
+def health(world: Workspace) -> Any:
     try:
         return world.ask("/health")
     except urllib.error.HTTPError as error:
@@ -176,7 +176,7 @@ def health(world: World) -> Any:
 
 
 @pytest.mark.deep
-def test_under_a_source_that_fails_nothing_scales_restarts_go_on_and_the_plane_ends_cleanly(world: World) -> None:
+def test_under_a_source_that_fails_nothing_scales_restarts_go_on_and_the_plane_ends_cleanly(world: Workspace) -> None:
     reason, over = "cannot be queried", threading.Event()
 
     def answer(_: bytes) -> bytes:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from tests.acceptance.cli.world import Running, World
+from tests.acceptance.cli.world import Running, Workspace
 from tests.acceptance.crash.databases import PostgresqlDatabase, SqliteDatabase
 from tests.prometheus import free_port
 
@@ -30,7 +30,7 @@ Database = SqliteDatabase | PostgresqlDatabase
 class Stormy:
     """The world, and the commands that drive its plane."""
 
-    def __init__(self, world: World, database: Database, *, interval_s: float = 0.5) -> None:
+    def __init__(self, world: Workspace, database: Database, *, interval_s: float = 0.5) -> None:
         self.world, self.database = world, database
         self.port = free_port()
         self.world.env["PYTHONPATH"] = str(ROOT)

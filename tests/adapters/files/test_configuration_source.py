@@ -15,7 +15,7 @@ from fleetwarden.testing.configuration import FakeConfiguration
 from fleetwarden.testing.system import FakeClock
 
 
-class World(Protocol):
+class Editor(Protocol):
     """Somebody who declares things to a source."""
 
     source: ConfigurationSource
@@ -73,7 +73,7 @@ class Words:
 
 
 @pytest.fixture(params=["files", "fake"])
-def world(request: pytest.FixtureRequest, tmp_path: Path) -> World:
+def world(request: pytest.FixtureRequest, tmp_path: Path) -> Editor:
     return Files(tmp_path) if request.param == "files" else Words()
 
 
@@ -81,32 +81,32 @@ def names(source: ConfigurationSource) -> list[str]:
     return list(source.current().fleet.services)
 
 
-def test_a_source_has_a_snapshot_from_the_start(world: World) -> None:
+def test_a_source_has_a_snapshot_from_the_start(world: Editor) -> None:
     assert names(world.source) == ["web"]
     assert world.source.current().last_good_fleet == world.source.current().fleet
 
 
-def test_without_a_change_refresh_says_so_and_the_snapshot_stays(world: World) -> None:
+def test_without_a_change_refresh_says_so_and_the_snapshot_stays(world: Editor) -> None:
     before = world.source.current()
     assert world.source.refresh() is False
     assert world.source.current() is before
 
 
-def test_a_change_is_picked_up_by_the_next_refresh_and_reported_once(world: World) -> None:
+def test_a_change_is_picked_up_by_the_next_refresh_and_reported_once(world: Editor) -> None:
     world.declare("web", "worker")
     assert world.source.refresh() is True
     assert names(world.source) == ["web", "worker"]
     assert world.source.refresh() is False
 
 
-def test_a_snapshot_in_hand_never_changes(world: World) -> None:
+def test_a_snapshot_in_hand_never_changes(world: Editor) -> None:
     before = world.source.current()
     world.declare("other")
     world.source.refresh()
     assert list(before.fleet.services) == ["web"]
 
 
-def test_an_unreadable_registry_is_reported_with_the_last_good_fleet_beside_it(world: World) -> None:
+def test_an_unreadable_registry_is_reported_with_the_last_good_fleet_beside_it(world: Editor) -> None:
     good = world.source.current().fleet
     world.spoil()
     assert world.source.refresh() is True
@@ -117,7 +117,7 @@ def test_an_unreadable_registry_is_reported_with_the_last_good_fleet_beside_it(w
     assert now.last_good_fleet.services == good.services
 
 
-def test_the_error_ends_when_the_registry_can_be_read_again(world: World) -> None:
+def test_the_error_ends_when_the_registry_can_be_read_again(world: Editor) -> None:
     world.spoil()
     world.source.refresh()
     world.declare("db")
@@ -126,11 +126,11 @@ def test_the_error_ends_when_the_registry_can_be_read_again(world: World) -> Non
     assert names(world.source) == ["db"]
 
 
-def test_a_policy_is_in_force_from_the_start(world: World) -> None:
+def test_a_policy_is_in_force_from_the_start(world: Editor) -> None:
     assert world.source.current().policy.digest.startswith("sha256:")
 
 
-def test_a_freeze_file_is_seen_without_a_refresh_and_gone_when_it_is_gone(world: World) -> None:
+def test_a_freeze_file_is_seen_without_a_refresh_and_gone_when_it_is_gone(world: Editor) -> None:
     assert world.source.freeze_file() == ""
     world.freeze()
     assert world.source.freeze_file().endswith("FREEZE")

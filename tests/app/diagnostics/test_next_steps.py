@@ -26,7 +26,7 @@ rules:
 """
 
 
-class World:
+class ApprovingPlane:
     """A plane that starts and deploys automatically, and requires approval for everything else."""
 
     plane: Plane
@@ -67,13 +67,13 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    made = World(tmp_path)
+def world(tmp_path: Path) -> Iterator[ApprovingPlane]:
+    made = ApprovingPlane(tmp_path)
     yield made
     made.plane.stop()
 
 
-def test_a_pending_restart_hides_neither_the_rollback_nor_the_quarantine(world: World) -> None:
+def test_a_pending_restart_hides_neither_the_rollback_nor_the_quarantine(world: ApprovingPlane) -> None:
     world.up(VERSIONED % "1.0")
     world.run(8)
     world.declare(VERSIONED % "1.10")
@@ -87,7 +87,7 @@ def test_a_pending_restart_hides_neither_the_rollback_nor_the_quarantine(world: 
     assert "also waits for approval: restart_service (fleetwarden approvals show A-" in notes
 
 
-def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(world: World) -> None:
+def test_explain_does_not_offer_the_grant_of_a_stop_as_the_way_to_a_restart(world: ApprovingPlane) -> None:
     world.up("{name: web, replicas: 2}")
     world.fake.crash("web", 0)
     world.run(2)
@@ -108,7 +108,7 @@ def test_explain_shows_the_evidence_of_the_decision_that_it_names(world):
 
 
 @pytest.mark.parametrize("measured_again", [True, False])
-def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measured_again: bool) -> None:
+def test_a_pending_scale_approval_is_reported_at_every_tick(world: ApprovingPlane, measured_again: bool) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.signals.set("web", "jobs", 240, observed_at=None if measured_again else world.clock.now())
     world.run(4)
@@ -120,13 +120,13 @@ def test_a_pending_scale_approval_is_reported_at_every_tick(world: World, measur
     assert formatting.last_action(world.web()).startswith("scaled 1→3, ")
 
 
-def test_explain_and_doctor_say_that_the_autoscaler_is_off(world: World) -> None:
+def test_explain_and_doctor_say_that_the_autoscaler_is_off(world: ApprovingPlane) -> None:
     world.up(SCALED)
     assert "the autoscaler is off (FLEET_AUTOSCALER=1)" in world.explained()["notes"][0]
     assert world.findings() == ["web has a scaling block, but the autoscaler is off"]
 
 
-def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World) -> None:
+def test_doctor_reports_a_service_without_samples_until_they_arrive(world: ApprovingPlane) -> None:
     world.up(SCALED, FLEET_AUTOSCALER="1")
     world.run(2)
     [reported] = world.findings()
@@ -136,7 +136,7 @@ def test_doctor_reports_a_service_without_samples_until_they_arrive(world: World
     assert world.findings() == []
 
 
-def test_doctor_names_a_few_services_that_are_down_and_counts_the_rest(world: World) -> None:
+def test_doctor_names_a_few_services_that_are_down_and_counts_the_rest(world: ApprovingPlane) -> None:
     world.up(*(f"{{name: s{number}}}" for number in range(10)))  # the blast radius lets three start
     reported = world.findings()
     assert all("is down: waiting for approval" in message for message in reported[:NAMED])

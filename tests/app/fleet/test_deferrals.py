@@ -17,7 +17,7 @@ REGISTRY = "version: 1\nservices:\n  - {name: db}\n  - {name: web, depends_on: [
 POLICY = "version: 1\nrules:\n  - {kind: '*_service', target: '*', tier: auto, rate_limit: {max: 99, window_s: 60}}\n"
 
 
-class World:
+class DeferringPlane:
     """A plane over one fake substrate in which `db` and `web` run."""
 
     def __init__(self, folder: Path, health: Callable[[], FleetHealthEvidence] | None = None) -> None:
@@ -40,13 +40,13 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
-    made = World(tmp_path)
+def world(tmp_path: Path) -> Iterator[DeferringPlane]:
+    made = DeferringPlane(tmp_path)
     yield made
     made.plane.stop()
 
 
-def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: World) -> None:
+def test_status_and_explain_report_a_backoff_its_end_and_how_to_clear_it(world: DeferringPlane) -> None:
     world.fake._deliver = lambda _: Delivery(answer=Answer.REFUSED)
     world.fake.crash("db", 0)
     for _ in range(4):
@@ -82,7 +82,7 @@ def test_explain_agrees_with_status_about_an_unknown_outcome(world):
     assert "recover settle X-1" in explanation["would_change_if"][0]
 
 
-def test_status_and_explain_name_what_a_service_waits_for(world: World) -> None:
+def test_status_and_explain_name_what_a_service_waits_for(world: DeferringPlane) -> None:
     world.fake._deliver = lambda _: Delivery(answer=Answer.REFUSED)
     for name in ("db", "web"):
         world.fake.crash(name, 0)
@@ -110,7 +110,7 @@ def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
             dependencies={},
         )
 
-    made = World(tmp_path, health)
+    made = DeferringPlane(tmp_path, health)
     made.fake.crash("db", 0)
     made.round()
     assert made.fake.instances("db") == {0: False}
@@ -121,7 +121,7 @@ def test_injected_health_can_block_all_actions(tmp_path: Path) -> None:
     assert made.fake.instances("db") == {0: True}
 
 
-def test_a_slow_observer_degrades_the_plane_until_it_recovers(world: World) -> None:
+def test_a_slow_observer_degrades_the_plane_until_it_recovers(world: DeferringPlane) -> None:
     world.fake._at = lambda point: world.clock.advance(SLOW_MIN_S + 2) if point == "observe" else None
     world.plane.tick("fleet_reconciler")
     world.plane.tick("supervision")
@@ -135,7 +135,7 @@ def test_a_slow_observer_degrades_the_plane_until_it_recovers(world: World) -> N
     assert world.plane.fleet.health()[1]
 
 
-def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: World) -> None:
+def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: DeferringPlane) -> None:
     """The pass has finished and its evidence has its own age limits, so the next repair is not delayed."""
     run = world.plane.reconciler.run
 
@@ -156,7 +156,7 @@ def test_a_slow_pass_with_fast_observers_is_reported_and_blocks_nothing(world: W
     assert world.fake.instances("db") == {0: True}
 
 
-def test_an_overdue_pass_makes_the_plane_degraded(world: World) -> None:
+def test_an_overdue_pass_makes_the_plane_degraded(world: DeferringPlane) -> None:
     world.round()
     world.clock.advance(31)
     world.plane.tick("supervision")

@@ -2,11 +2,11 @@
 
 from contextlib import closing
 
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 
 def test_a_slow_pass_is_one_warning_that_blames_no_dependency(tmp_path):
-    with closing(World(tmp_path)) as world:
+    with closing(ApiSite(tmp_path)) as world:
         world.look()
         usual = set(world.client().get("/status").json()["warnings"])
         world.clock.advance(600)

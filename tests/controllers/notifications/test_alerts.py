@@ -8,7 +8,7 @@ from fleetwarden.domain.messages.parser import Route
 from fleetwarden.domain.notices import Act, Notice, NoticeCode, NoticeKind, approval_notice
 from fleetwarden.ports.notices import MessageRejected
 from fleetwarden.store.repositories.fleet.incidents import StoredIncidents
-from tests.controllers.notifications.test_delivery import Source, World, fail
+from tests.controllers.notifications.test_delivery import Notifier, Source, fail
 from tests.store.conftest import database, sqlite, store
 
 __all__ = ["database", "sqlite", "store"]  # the fixtures
@@ -43,7 +43,7 @@ def run(world, clock, seconds, step=1):
 @pytest.mark.parametrize("one_batch", [True, False])
 def test_a_resolve_goes_to_exactly_the_targets_that_got_the_page(store, one_batch):
     routes = Route(to=("pager",), severity=("critical",)), Route(to=("chat",), severity=("info",))
-    world = World(store, *routes)
+    world = Notifier(store, *routes)
     incident(world)
     if not one_batch:
         world.step()
@@ -57,14 +57,14 @@ def test_a_resolve_goes_to_exactly_the_targets_that_got_the_page(store, one_batc
 
 def test_an_incident_reaches_the_routes_of_each_group_once(store):
     routes = Route(to=("a", "both"), group="a"), Route(to=("b", "both"), group="b"), Route(to=("c",), group="c")
-    world = World(store, *routes)
+    world = Notifier(store, *routes)
     incident(world, severity="error", groups=["a", "b", ""])
     world.step()
     assert sorted(target for target, _ in world.channel.got) == ["a", "b", "both"]
 
 
 def test_keyed_messages_are_never_folded_or_counted_in_the_overflow(sqlite):
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     keys = [f"k{number}" for number in range(30)]
     for key in keys:
         incident(world, key=key)
@@ -75,7 +75,7 @@ def test_keyed_messages_are_never_folded_or_counted_in_the_overflow(sqlite):
 
 
 def test_a_resolve_waits_for_the_retries_of_its_page(sqlite):
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     world.channel.before = fail
     incident(world)
     run(world, sqlite.clock, 20)
@@ -88,7 +88,7 @@ def test_a_resolve_waits_for_the_retries_of_its_page(sqlite):
 
 
 def test_an_alert_that_outlasts_the_retention_is_resolved_and_then_pruned(store, database):
-    world = World(store, EVERYTHING)
+    world = Notifier(store, EVERYTHING)
     incident(world)
     world.step()
     prune = lambda tx: tx.deliveries.prune(tx.now() + KEPT)  # noqa: E731
@@ -100,7 +100,7 @@ def test_an_alert_that_outlasts_the_retention_is_resolved_and_then_pruned(store,
 
 
 def test_repeats_of_an_error_share_a_key(sqlite):
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     for _ in range(2):
         world.tell("web: the restart failed", notification="action")
         run(world, sqlite.clock, 62, 31)
@@ -109,7 +109,7 @@ def test_repeats_of_an_error_share_a_key(sqlite):
 
 def test_an_incident_pages_in_place_of_the_notices_about_its_services_health(sqlite, monkeypatch):
     monkeypatch.setattr(StoredIncidents, "covering", lambda _, names: {"web"} & set(names))
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     failing, healthy = NoticeCode.ALERT_ON_FAILING_SERVICE, NoticeCode.ALERT_ON_HEALTHY_SERVICE
     told = [
         (NoticeKind.ALERT, failing, "web"),
@@ -127,7 +127,7 @@ def test_an_incident_pages_in_place_of_the_notices_about_its_services_health(sql
 
 
 def test_routes_select_by_kind_and_stored_messages_keep_the_released_kind(sqlite):
-    world = World(sqlite.open(), Route(to=("oncall",), kind=("approval",)))
+    world = Notifier(sqlite.open(), Route(to=("oncall",), kind=("approval",)))
     notify(
         world,
         approval_notice(
@@ -144,7 +144,7 @@ def test_routes_select_by_kind_and_stored_messages_keep_the_released_kind(sqlite
 
 
 def test_a_message_has_the_summary_then_the_link_then_the_cause(sqlite):
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     world.delivering = NotificationSender(
         world.store,
         world.source,
@@ -178,7 +178,7 @@ def refuse(world, word, error):
 
 @pytest.mark.parametrize("error", [Retryable, MessageRejected])
 def test_a_message_that_always_fails_holds_back_no_other(sqlite, error):
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     refuse(world, "poison", error)
     incident(world, "poison", "error", key="a")
     incident(world, "poison", "error", key="b")
@@ -192,7 +192,7 @@ def test_a_message_that_always_fails_holds_back_no_other(sqlite, error):
 
 
 def test_a_rejected_update_does_not_keep_its_alert_open(sqlite):
-    world = World(sqlite.open(), EVERYTHING)
+    world = Notifier(sqlite.open(), EVERYTHING)
     refuse(world, "poison", MessageRejected)
     incident(world)
     incident(world, "poison", "error")
@@ -202,7 +202,7 @@ def test_a_rejected_update_does_not_keep_its_alert_open(sqlite):
 
 
 def test_a_target_that_is_down_gets_few_requests_and_then_every_message(sqlite):
-    world, attempts = World(sqlite.open(), EVERYTHING), []
+    world, attempts = Notifier(sqlite.open(), EVERYTHING), []
     world.channel.before = lambda name: (attempts.append(name), fail(name))
     for number in range(40):
         incident(world, key=f"k{number}")

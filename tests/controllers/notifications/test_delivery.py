@@ -52,7 +52,7 @@ class Channel:
         return [entry.title for target, entry in self.got if target == name]
 
 
-class World:
+class Notifier:
     """One plane's passes; `groups` says which service is of which group."""
 
     def __init__(self, store: Store, *routes: Route, groups: dict[str, str] | None = None) -> None:
@@ -85,7 +85,7 @@ def fail(_: str) -> None:
 
 
 def test_each_notice_reaches_every_target_of_every_route_that_matches(store: Store) -> None:
-    world = World(
+    world = Notifier(
         store,
         Route(to=("oncall",), group="shop", severity=("critical",)),
         Route(to=("chat",), severity=("critical",)),
@@ -104,7 +104,7 @@ def test_each_notice_reaches_every_target_of_every_route_that_matches(store: Sto
 
 
 def test_a_message_that_its_channel_withholds_is_not_counted_as_delivered(sqlite):
-    world = World(sqlite.open(), Route(to=("oncall",)))
+    world = Notifier(sqlite.open(), Route(to=("oncall",)))
     world.channel.send = lambda *_: "it would page"
     world.tell("web is down", severity="critical")
     world.step()
@@ -112,7 +112,7 @@ def test_a_message_that_its_channel_withholds_is_not_counted_as_delivered(sqlite
 
 
 def test_a_target_without_output_gets_none_within_a_summary(sqlite):
-    world = World(sqlite.open(), Route(to=("full", "quiet")))
+    world = Notifier(sqlite.open(), Route(to=("full", "quiet")))
     world.source.document.targets["quiet"] = Target(name="quiet", url="json://localhost", output=False)
     world.tell("web: the deploy failed; last output: no customer 17", severity="critical")
     world.step()
@@ -120,7 +120,7 @@ def test_a_target_without_output_gets_none_within_a_summary(sqlite):
 
 
 def test_what_is_not_critical_waits_for_more_of_its_kind(sqlite: Database) -> None:
-    world = World(sqlite.open(), Route(to=("chat",)))
+    world = Notifier(sqlite.open(), Route(to=("chat",)))
     world.tell("web: first", "web: second")
     world.step()
     assert world.channel.got == []
@@ -132,7 +132,7 @@ def test_what_is_not_critical_waits_for_more_of_its_kind(sqlite: Database) -> No
 
 
 def test_a_target_that_fails_is_tried_later_and_holds_up_nobody_else(sqlite: Database) -> None:
-    world = World(sqlite.open(), Route(to=("bad", "good")))
+    world = Notifier(sqlite.open(), Route(to=("bad", "good")))
     world.channel.before = lambda name: fail(name) if name == "bad" else None
     world.tell("one", severity="critical", subject="a")
     world.tell("two", severity="critical", subject="b")
@@ -150,7 +150,7 @@ def test_a_target_that_fails_is_tried_later_and_holds_up_nobody_else(sqlite: Dat
 
 
 def test_a_new_critical_notice_tries_a_failing_target_at_once(sqlite: Database) -> None:
-    world = World(sqlite.open(), Route(to=("bad",)))
+    world = Notifier(sqlite.open(), Route(to=("bad",)))
     world.channel.before = fail
     world.tell("one", severity="critical", subject="a")
     for _ in range(6):
@@ -163,7 +163,7 @@ def test_a_new_critical_notice_tries_a_failing_target_at_once(sqlite: Database) 
 
 
 def test_a_message_is_given_up_in_the_end_and_the_journal_says_so(sqlite: Database) -> None:
-    world = World(sqlite.open(), Route(to=("bad",)))
+    world = Notifier(sqlite.open(), Route(to=("bad",)))
     world.channel.before = fail
     world.tell("one", severity="critical")
     for _ in range(ATTEMPTS_MAX + 3):
@@ -178,7 +178,7 @@ def test_a_message_is_given_up_in_the_end_and_the_journal_says_so(sqlite: Databa
 
 
 def test_a_plane_that_died_while_it_sent_leaves_the_message_to_the_next_one(sqlite: Database) -> None:
-    world = World(sqlite.open(), Route(to=("oncall",)))
+    world = Notifier(sqlite.open(), Route(to=("oncall",)))
 
     class Killed(BaseException):
         pass
@@ -190,7 +190,7 @@ def test_a_plane_that_died_while_it_sent_leaves_the_message_to_the_next_one(sqli
     world.tell("one", severity="critical")
     with pytest.raises(Killed):
         world.step()
-    again = World(world.store, Route(to=("oncall",)))
+    again = Notifier(world.store, Route(to=("oncall",)))
     again.step()
     assert again.channel.got == []  # it may still be on its way
     sqlite.clock.advance(CLAIM / SECOND + 1)
@@ -199,7 +199,7 @@ def test_a_plane_that_died_while_it_sent_leaves_the_message_to_the_next_one(sqli
 
 
 def test_a_plane_that_lost_its_lease_neither_spreads_nor_sends(store: Store) -> None:
-    world = World(store, Route(to=("oncall",)))
+    world = Notifier(store, Route(to=("oncall",)))
     old = store.transact("lease", lambda tx: tx.leases.acquire("messages", "0", "p1", 1))
     assert old is not None
     store.transact("end", lambda tx: tx.leases.release(old))
@@ -215,7 +215,7 @@ def test_a_plane_that_lost_its_lease_neither_spreads_nor_sends(store: Store) -> 
 
 
 def test_thousands_of_notices_are_a_bounded_number_of_messages(sqlite: Database) -> None:
-    world = World(sqlite.open(), Route(to=("oncall", "chat")))
+    world = Notifier(sqlite.open(), Route(to=("oncall", "chat")))
 
     def storm(tx):
         for number in range(2_000):
@@ -238,7 +238,7 @@ def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store
         def notify(self, _: object) -> bool:
             return True
 
-    world = World(store, Route(to=("oncall",)))
+    world = Notifier(store, Route(to=("oncall",)))
     world.tell("old news", severity="critical")
     NotificationRelay(store, NoticeCode()).run()
     as_released = {
@@ -251,7 +251,7 @@ def test_what_was_told_before_there_were_messages_is_not_told_again(store: Store
 
 
 def test_notices_wait_while_nobody_knows_who_is_told_and_a_target_that_is_gone_is_given_up(store: Store) -> None:
-    world = World(store, Route(to=("oncall",)))
+    world = Notifier(store, Route(to=("oncall",)))
     world.source.unreadable = True
     world.tell("news", severity="critical")
     world.step()
@@ -264,7 +264,7 @@ def test_notices_wait_while_nobody_knows_who_is_told_and_a_target_that_is_gone_i
 
 
 def test_a_target_that_asks_for_a_pause_gets_no_attempt_during_it(sqlite):
-    world, attempts = World(sqlite.open(), Route(to=("hook",))), []
+    world, attempts = Notifier(sqlite.open(), Route(to=("hook",))), []
 
     def throttle(_):
         attempts.append(sqlite.clock.monotonic())

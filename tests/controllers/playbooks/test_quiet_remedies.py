@@ -10,7 +10,7 @@ from fleetwarden.controllers.reconciler.controller import CADENCE
 from fleetwarden.domain.events.model import EventClass
 from fleetwarden.domain.incidents.situation import Delays
 from fleetwarden.domain.messages.parser import Route
-from tests.controllers.notifications.test_delivery import World as Notifications
+from tests.controllers.notifications.test_delivery import Notifier as Notifications
 from tests.controllers.playbooks.test_remedies import ROLLBACK, sqlite, world
 
 __all__ = ["sqlite", "world"]  # the fixtures

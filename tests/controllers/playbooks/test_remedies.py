@@ -24,7 +24,7 @@ RESTART = "{action: restart_service, ready: true}"
 SCALE = "{action: scale_service, add: 2, for_s: 1h}"
 
 
-class World(Watched):
+class WithPlaybook(Watched):
     """`app` runs version 1.0 with two replicas, and has one playbook."""
 
     def __init__(self, bench):
@@ -70,7 +70,7 @@ class World(Watched):
 
 @pytest.fixture
 def world(sqlite):
-    return World(Bench(sqlite.open(), sqlite.clock))
+    return WithPlaybook(Bench(sqlite.open(), sqlite.clock))
 
 
 @pytest.mark.parametrize("watched", [True, False], ids=["after its watch", "during its watch"])

@@ -94,7 +94,7 @@ def offered(kind: int, pair: Pair, value: float, at: Micros, last: Micros, said:
     return msgspec.structs.replace(low, **wrong[kind])
 
 
-class World:
+class TickedFleet:
     """Ticks by hand, applying every recommendation at once."""
 
     def __init__(self, names: list[str]) -> None:
@@ -136,7 +136,7 @@ def test_nothing_shrinks_on_a_bad_sample_nobody_suffers_for_another_and_real_dro
     chance = np.random.default_rng(7)
     names = [f"s{number:04}" for number in range(SERVICES)]
     clean = frozenset(names[::10])  # never offered a bad sample; a fleet of these alone has to fare the same
-    all_of_them, alone = World(names), World(sorted(clean))
+    all_of_them, alone = TickedFleet(names), TickedFleet(sorted(clean))
     kept = [row for row, name in enumerate(all_of_them.table.names) if name in clean]
     dirty = np.array([name not in clean for name in all_of_them.table.names])
     demand, last = np.full(SERVICES, 50.0), np.zeros(SERVICES, np.int64)

@@ -26,7 +26,7 @@ def block(target: float) -> ScalingBlock:
     return made
 
 
-class World:
+class ScaledService:
     def __init__(self, target: float, unit: str) -> None:
         self.unit = unit
         self.service = a_service("web", scaling=block(target))
@@ -96,25 +96,25 @@ def test_a_target_that_does_not_go_with_its_unit_is_named_and_its_samples_move_n
     assert bool(told) is wrong
     if wrong:
         assert "signal cpu" in told[0]
-        assert World(target, unit).told(target) == "none"
+        assert ScaledService(target, unit).told(target) == "none"
 
 
 def test_a_fraction_beside_a_target_in_percent_shrinks_nothing_until_percent_was_seen() -> None:
-    world = World(60, "percent")
+    world = ScaledService(60, "percent")
     assert [world.told(entry) for entry in (0.9, 0.55, 0.0)] == ["thin", "thin", "good"]
     assert [world.told(entry) for entry in (40.0, 0.4)] == ["good", "good"]  # it really idles now
-    assert World(60, "items").told(0.9) == "good"
+    assert ScaledService(60, "items").told(0.9) == "good"
 
 
 @pytest.mark.parametrize(
     ("unit", "value", "told"), [("fraction", 55, "none"), ("ratio", 55, "none"), ("ratio", 2, "good")]
 )
 def test_percent_beside_a_target_as_a_fraction_is_no_sample(unit: str, value: float, told: str) -> None:
-    assert World(0.6, unit).told(value) == told
+    assert ScaledService(0.6, unit).told(value) == told
 
 
 def test_a_sample_of_which_its_source_is_not_sure_shrinks_nothing() -> None:
-    world = World(10, "items")
+    world = ScaledService(10, "items")
     assert [world.told(5, confidence=entry) for entry in (1.0, 0.5, 0.49, 0.0)] == ["good", "good", "thin", "thin"]
     assert world.told(5, confidence=7.0) == "none"
     assert "confidence 49%" in world.see(5, confidence=0.49).thin[0]

@@ -21,7 +21,7 @@ from fleetwarden.domain.lifecycles import ApprovalState
 from fleetwarden.domain.parsing.nodes import located
 from fleetwarden.domain.policy.parser import read_policy
 from fleetwarden.testing import a_fleet, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 from tests.domain.policy.reference_model import model
 
 STEPS = 12
@@ -315,7 +315,7 @@ class Sequence:
 def play(folder, seeds):
     """Yield each seed's finished sequence. They share a plane, which each first returns to the declared state."""
     services = [a_service(name, group=group, replicas=2, version="1") for name, group in GROUPS.items()]
-    with closing(World(folder, *services, settings={"DEPLOY_WATCH_WINDOW": "100"})) as world:
+    with closing(ApiSite(folder, *services, settings={"DEPLOY_WATCH_WINDOW": "100"})) as world:
         for seed in seeds:
             sequence = Sequence(world, seed)
             sequence.play()

@@ -15,7 +15,7 @@ from fleetwarden.domain.events.model import EventClass
 from fleetwarden.ports.stores import Page
 from fleetwarden.testing import a_policy
 from tests.controllers.conftest import Bench
-from tests.controllers.playbooks.test_remedies import SCALE, World
+from tests.controllers.playbooks.test_remedies import SCALE, WithPlaybook
 from tests.histories.policy.authority import Rule
 from tests.histories.policy.history import History, Stage
 from tests.store.conftest import sqlite
@@ -100,7 +100,7 @@ def test_every_remedy_was_allowed_in_many_histories(tmp_path):
 
 def test_no_playbook_writes_a_count_that_belongs_to_another_writer_or_to_a_person(sqlite):
     """The owner of the count changes at random, also between a remedy's decision, its grant and its start."""
-    world, rng = World(Bench(sqlite.open(), sqlite.clock)), Random(0)
+    world, rng = WithPlaybook(Bench(sqlite.open(), sqlite.clock)), Random(0)
     bench, owners, calls = world.bench, set(), []
     world.fire(SCALE)
     actuate = bench.substrate.actuate

@@ -13,7 +13,7 @@ from fleetwarden.domain.errors import FleetError, Misconfigured
 from fleetwarden.domain.identifiers import rfc3339
 from fleetwarden.domain.policy.command_cases import COMMANDS
 from fleetwarden.testing import a_policy, a_service
-from tests.acceptance.http.world import World
+from tests.acceptance.http.world import ApiSite
 
 FLEET = {"web": {"group": "front", "replicas": 2}, "db": {"group": "data", "replicas": 1}}
 ANN = Caller(person="ann", token="ann", roles=("operator",), teams=("dev",))
@@ -148,7 +148,7 @@ def prepare(world, request):
 @pytest.fixture
 def world(tmp_path):
     services = [a_service(name, **known) for name, known in FLEET.items()]
-    with closing(World(tmp_path, *services, tier=Tier.AUTO)) as made:
+    with closing(ApiSite(tmp_path, *services, tier=Tier.AUTO)) as made:
         made.look()
         made.client().post("/actions", json={"kind": "migrate", "target": "web"} | TEST).raise_for_status()
         yield made

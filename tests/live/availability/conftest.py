@@ -5,7 +5,7 @@ import pkgutil
 
 import pytest
 
-from tests.acceptance.cli.world import World
+from tests.acceptance.cli.world import Workspace
 from tests.live.availability import stages
 from tests.live.availability.scenario import Scenario
 
@@ -26,7 +26,7 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture
 def scenario(request, tmp_path):
-    world = World(tmp_path)
+    world = Workspace(tmp_path)
     stage = request.param(request, world)
     running = Scenario(world, stage)
     yield running

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from tests.acceptance.cli.world import World
+from tests.acceptance.cli.world import Workspace
 from tests.live.recovery.waiting import PATIENCE_S, wait_for
 
 # About a tenth of each default.
@@ -34,7 +34,7 @@ def within_cpu_share(rig_folder):
     return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', f"{cpu}/cgroup.procs"]
 
 
-class Plane(World):
+class Plane(Workspace):
     def __init__(self, folder, checkout, arm):
         super().__init__(folder)
         shutil.rmtree(self.config)

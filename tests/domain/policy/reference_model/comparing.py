@@ -12,7 +12,7 @@ from fleetwarden.domain.policy.document import Policy
 from fleetwarden.domain.policy.parser import read_override, read_policy
 from fleetwarden.domain.policy.rules import Rule
 from tests.domain.policy.reference_model import model
-from tests.domain.policy.reference_model.worlds import Asked, World, asked, world
+from tests.domain.policy.reference_model.worlds import Asked, PolicyCase, asked, world
 
 
 class Compared(NamedTuple):
@@ -87,7 +87,7 @@ def _said(policy: Policy, rules: Sequence[Rule], one: Asked) -> product.Ruling:
     )
 
 
-def _expected(made: World, one: Asked) -> model.Expected:
+def _expected(made: PolicyCase, one: Asked) -> model.Expected:
     return model.decide(made.policy, made.on, one.request, one.uses, one.situation, one.now, one.waives, one.own)
 
 

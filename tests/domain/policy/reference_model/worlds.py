@@ -26,7 +26,7 @@ TEAM_PATTERNS = ("dev", "oncall", "d*", "*")
 WAIVABLE = ("tier", "min_healthy", "blast", "window", "rate", "freeze", "storm")
 
 
-class World(NamedTuple):
+class PolicyCase(NamedTuple):
     """`stored` are override records as they are kept: (id, record, active); `on` the rules of those that count."""
 
     number: int
@@ -46,7 +46,7 @@ class Asked(NamedTuple):
     own: int | None
 
 
-def world(number: int) -> World:
+def world(number: int) -> PolicyCase:
     chance = Random(f"policy world {number}")
     size = chance.choice((0, 1, 2, 4, 8, 20))
     defaults: dict[str, Any] = {} if chance.random() < 0.5 else {"tier": chance.choice(TIERS)}
@@ -62,7 +62,7 @@ def world(number: int) -> World:
         stored.append((name, record, active))
         if active and record.get("active") is not False:
             on[name] = made
-    return World(number, policy, stored, on)
+    return PolicyCase(number, policy, stored, on)
 
 
 def kept(chance: Random, made: dict[str, Any]) -> tuple[dict[str, Any], bool]:
@@ -122,7 +122,7 @@ def window(chance: Random) -> Any:
     return made
 
 
-def asked(of: World) -> Iterator[Asked]:
+def asked(of: PolicyCase) -> Iterator[Asked]:
     chance = Random(f"policy cases {of.number}")
     for _ in range(CASES_A_WORLD):
         now = NEW_YEAR_US + chance.randrange(YEAR_US)

@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from math import inf
 
-from tests.acceptance.cli.world import World
+from tests.acceptance.cli.world import Workspace
 from tests.histories.guarantees.soak.link import serving
 from tests.histories.guarantees.soak.sites import site_for
 from tests.histories.guarantees.story import COMPOSE
@@ -62,7 +62,7 @@ class Year(ExitStack):
         self.stacks, self.pool = (self.managed, self.twin), self.enter_context(ThreadPoolExecutor(2))
         list(self.pool.map(lambda stack: stack.pull_and_up(self.good), self.stacks))
         self.webhook = self.enter_context(serving(Webhook()))
-        self.plane = self.enter_context(closing(World(self.folder)))
+        self.plane = self.enter_context(closing(Workspace(self.folder)))
         self._configure()
         self._start_plane()
         for stack in self.stacks:
