@@ -26,8 +26,8 @@ class Member(Record, omit_defaults=True):
     stepped: bool = False
     workload: str = ""  # as its substrate names it
     after: tuple[str, ...] = ()
-    # Further members that are replaced first: those with a health check if this member has none, and the member that
-    # owns the snapshot.
+    # Further members that are replaced first: those with a health check if this member has none, and with a snapshot
+    # the first member, which alone runs the release until it is ready.
     behind: tuple[str, ...] = ()
     unconfirmed: str = ""  # see `ObservedService`
     copies: tuple[str, ...] = ()  # the paths that its deploy would copy, unless another member copies the same place
