@@ -1057,7 +1057,8 @@ class Oracle:
             self._require(not undone, "false_failure", shape.name, f"was rolled back for {shape.needs}")
             return
         for watch in (each for each in failed if each["on_fail"] == "rollback"):
-            if "left the replicas on different revisions" in watch["reason"]:  # the release was replaced halfway
+            # A release that a newer one has halted, on this member or on another, has no verdict.
+            if re.search("left the replicas on different revisions|which it moves with, has ended", watch["reason"]):
                 blamed = [each["version"] for each in self.world.get("/quarantines")["items"]]
                 self._require(watch["version"] not in blamed, "false_failure", shape.name, "is halted and quarantined")
                 continue

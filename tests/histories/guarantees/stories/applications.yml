@@ -776,3 +776,31 @@
     - {at: 111, kind: revert, service: db}
     - {at: 400, kind: release, service: web, value: migrates}
   restarts_per_hour: 3
+8200129:
+  platform: compose
+  shapes:
+    - {name: web, replicas: 3, start_period_s: 150, restart_policy: false, released_by: follow, pause_s: 600, autoscaled: true, rollout: [[order, start-first], [jobs, run]]}
+    - {name: queue, released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: worker, probed_by: '', released_by: follow}
+    - {name: bystander}
+  events:
+    - {at: 71, kind: hang, service: web}
+    - {at: 90, kind: release, service: web, value: late}
+    - {at: 182, kind: crash_all, service: queue, value: 137}
+    - {at: 216, kind: hang, service: web}
+    - {at: 400, kind: release, service: web, value: crash}
+  restarts_per_hour: 3
+8200147:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, restart_policy: false, released_by: hand}
+    - {name: web, volume: true, needs: db, released_by: follow, rollout: [[jobs, run], [snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, probed_by: '', released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, volume: true, needs: db, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: migrates}
+    - {at: 21, kind: power_cut, lasts_s: 200}
+    - {at: 90, kind: release, service: web, value: good}
