@@ -595,6 +595,7 @@ class Oracle:
             reverted = any("reverted the replacement" in (each["detail"] or "") for each in recent)
             repaired = repaired and (seen_ready or not reverted)  # the extra copy of a change that has failed
             blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE
+            blind = blind or (shape.needs and not shape.declares_need)
             repaired = repaired and not (blind and not all(self._ready_between(shape.needs, stop.at - PAGE_S, stop.at)))
             self._require(not repaired, "killed_serving", shape.name, f"was restarted at {stop.at - self._began:.0f} s")
 

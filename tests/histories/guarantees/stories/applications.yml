@@ -804,3 +804,21 @@
     - {at: 3, kind: release, service: web, value: migrates}
     - {at: 21, kind: power_cut, lasts_s: 200}
     - {at: 90, kind: release, service: web, value: good}
+8200157:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, probed_by: plane, start_period_s: 150, restart_policy: false, released_by: hand, is_companion: true}
+    - {name: web, volume: true, needs: db, declares_need: false, start_period_s: 150, restart_policy: false, released_by: follow, rollout: [[jobs, run], [snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, declares_need: false, released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, volume: true, needs: db, declares_need: false, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: worker, probed_by: '', released_by: hand}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: good}
+    - {at: 3, kind: release, service: db, value: good}
+    - {at: 46, kind: power_cut, lasts_s: 200}
+    - {at: 90, kind: release, service: web, value: good}
+    - {at: 177, kind: freeze, lasts_s: 400}
+    - {at: 320, kind: crash_all, service: web, value: 137}
+    - {at: 320, kind: slow_stop, service: web, lasts_s: .inf}
+  needs_approval: [deploy]
