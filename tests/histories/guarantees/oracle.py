@@ -576,9 +576,9 @@ class Oracle:
             }
             release = not any(run.ready for run in earlier)
             replicas = max(len(earlier.intersection(runs)) for runs in self._runs_between(shape.name, 0, stop.at))
-            on_trial = release or {each["kind"] for each in recent} == {
-                "rollback_service"
-            }  # also once it has been ready
+            kinds = {each["kind"] for each in recent}
+            # A crash loop has no allowance. A new version, or an earlier one, may end that of a stable revision too.
+            on_trial = release or kinds in ({"rollback_service"}, {"deploy_service"})
             sampled = sum(run.started_at < stop.started_at for run in earlier)
             keeps_crashing = on_trial and (sampled > replicas or stop.crashes > max(replicas, 1))
             keeps_crashing = keeps_crashing and age_s < 2 * self._longest_run_s(stop) + self._lag_s
@@ -587,11 +587,11 @@ class Oracle:
             seen_ready = any(
                 run.ready and run.started_at == stop.started_at for run in self._runs_at(shape, stop.at - 1)
             )
-            is_deploy = {each["kind"] for each in recent} == {"deploy_service"}
+            is_deploy = kinds == {"deploy_service"}
             protected = protected and not (is_deploy and (seen_ready or self._was_put_back(stop)))
             killed = stop.phase == "starting" and protected and visible and age_s < ALLOWANCE_S
             self._require(not killed, "killed_start", shape.name, f"{stop.build.tag} was stopped after {age_s:.0f} s")
-            repaired = stop.phase == "serving" and {each["kind"] for each in recent} == {"restart_service"}
+            repaired = stop.phase == "serving" and kinds == {"restart_service"}
             reverted = any("reverted the replacement" in (each["detail"] or "") for each in recent)
             repaired = repaired and (seen_ready or not reverted)  # the extra copy of a change that has failed
             blind = self._kinds_needed(shape.name, stop.at - self._lag_s, stop.at) & UNOBSERVABLE

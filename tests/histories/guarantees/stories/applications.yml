@@ -822,3 +822,19 @@
     - {at: 320, kind: crash_all, service: web, value: 137}
     - {at: 320, kind: slow_stop, service: web, lasts_s: .inf}
   needs_approval: [deploy]
+8200191:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, probed_by: plane, start_period_s: 150}
+    - {name: web, volume: true, needs: db, restart_policy: false, released_by: follow, rollout: [[snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, released_by: follow, image_of: web}
+    - {name: bystander}
+  events:
+    - {at: 90, kind: release, service: web, value: quits}
+    - {at: 143, kind: failing_starts, service: db, lasts_s: 5, value: times_out}
+    - {at: 143, kind: lost_address, service: db, lasts_s: .inf}
+    - {at: 214, kind: recovery, service: db, value: 400}
+    - {at: 231, kind: crash, service: db, value: 1}
+    - {at: 248, kind: release, service: db, value: crash}
+  needs_approval: [rollback]
+  loses_state_at: [47, 77]
