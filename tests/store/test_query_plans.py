@@ -64,7 +64,7 @@ QUERIES = {
     "entries": lambda tx: tx.ledger.entries(3, 9),
     "tail": lambda tx: tx.ledger.tail(3, 5, 9),
     "states": lambda tx: tx.ledger.states(3, 9),
-    "strays": lambda tx: tx.ledger.strays("journal", 3, 9),
+    "unchained": lambda tx: tx.ledger.unchained("journal", 3, 9),
     "shadow runs": lambda tx: tx.shadows.of("web", since=5, after=3),
     "open shadow runs": lambda tx: tx.shadows.open(),
     "a shadow run's end": lambda tx: tx.shadows.end("web", 5),

@@ -104,17 +104,17 @@ def test_a_changed_admin_token_replaces_the_previous_one(folder: Path) -> None:
     first_admin_token(store, settings, "")
     watch = watched(store, settings)
     assert watch is not None
-    assert watch.look() is False
+    assert watch.refresh() is False
     file.write_text("second-0123456789abcdef")
-    assert watch.look() is True
+    assert watch.refresh() is True
     assert authenticate(store, "second-0123456789abcdef").roles == ("admin",)
     with pytest.raises(Unauthenticated):
         authenticate(store, "first-0123456789abcdef")
     file.write_text("short")
     with pytest.raises(ValueError, match="fewer than 16"):
-        watch.look()
+        watch.refresh()
     file.unlink()
-    assert watch.look() is False
+    assert watch.refresh() is False
     assert authenticate(store, "second-0123456789abcdef").person == "admin"
     store.close()
 

@@ -128,7 +128,7 @@ def test_what_is_not_ours_to_bring_about_is_not_told(timed: Bench, mode: Mode) -
 def test_one_that_stays_due_keeps_nobody_else_from_being_told_of(timed: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """`a` is left to its watch and so stays due, while each tick has room for one service."""
     monkeypatch.setattr(missing_replicas, "AT_ONCE", 1)
-    monkeypatch.setattr(missing_replicas, "TOLD_AFTER", 120_000_000)
+    monkeypatch.setattr(missing_replicas, "WARN_AFTER", 120_000_000)
     timed.substrate.boot("a", 2)
     world = Scaling(timed, scaled("a"), scaled())
     world.load(45, "a")

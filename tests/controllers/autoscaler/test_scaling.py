@@ -802,10 +802,10 @@ def test_two_autoscalers_that_read_the_same_revision_make_one_intent(bench: Benc
     look = bench.observations.observe([service])
     [wish] = ProposalBuilder(bench.store, frozenset({""})).proposals([mover], look)
     late = msgspec.structs.replace(wish, expected_revision=0)
-    [answer] = other.approval_service.put([late], fence=bench.fence(CADENCE))
+    [answer] = other.intent_writer.put([late], fence=bench.fence(CADENCE))
     assert (answer.answer, world.states()) == (WriteStatus.STALE, ["intent_accepted"])
     [wish] = ProposalBuilder(bench.store, frozenset({""})).proposals([mover], look)
-    [answer] = other.approval_service.put([wish], fence=bench.fence(CADENCE))
+    [answer] = other.intent_writer.put([wish], fence=bench.fence(CADENCE))
     assert (answer.answer, world.states()) == (WriteStatus.ACCEPTED, ["superseded", "intent_accepted"])
 
 

@@ -120,7 +120,7 @@ class Auditor:
         self.looks: dict[str, list[tuple[int, int]]] = {}  # substrate → (store time, step) of every observation
         self.started_mono: dict[int, float] = {}
         self.called_order: dict[str, list[str]] = {}  # target → keys in the order of their calls
-        self.overrides = OverridesAuditor(self.find)
+        self.override_auditor = OverridesAuditor(self.find)
         self.pauses = BackoffAuditor(self.find, setup.pause_s)
         self.watches = WatchesAuditor(self.find, setup.watch_s)
         self.intents = IntentsAuditor(self.find, self.watches.judge_rollback)
@@ -167,17 +167,17 @@ class Auditor:
         self.yes.setdefault(event.data["approval"], set()).add((event.data["by"], event.data["digest"]))
 
     def _on_other(self, event: Event) -> None:
-        self.overrides.on_other(event.data["target"], event.step)
+        self.override_auditor.on_other(event.data["target"], event.step)
 
     def _on_revived(self, event: Event) -> None:
         if not event.data["key"]:  # started externally, so a later restart cannot be attributed
-            self.overrides.on_revived(event.data["target"], event.step)
+            self.override_auditor.on_revived(event.data["target"], event.step)
 
     def _on_foreign_changes(self, event: Event) -> None:
-        self.overrides.on_change(event.what, dict(event.data))
+        self.override_auditor.on_change(event.what, dict(event.data))
 
     def _on_service_overrides(self, event: Event) -> None:
-        self.overrides.on_override(dict(event.data))
+        self.override_auditor.on_override(dict(event.data))
         self.intents.on_override(dict(event.data))
 
     def _on_block(self, event: Event) -> None:
@@ -391,7 +391,7 @@ class Auditor:
             elif before == "prepared" and row["state"] == "running":
                 self._judge_commit_1(row, event)
                 request = OverridesAuditor.request_of(row)
-                self.overrides.on_commit_1(row, request)
+                self.override_auditor.on_commit_1(row, request)
                 self.intents.on_commit_1(row, request)
                 self.storms.on_commit_1(row, request)
             elif (before, row["state"]) == ("running", "prepared"):
@@ -589,7 +589,7 @@ class Auditor:
 
     def _judge_truth(self, name: str, row: dict[str, Any], deed: SubstrateCall) -> None:
         state, code = row["state"], json.loads(row["outcome"] or "{}").get("code", "")
-        if row["settled_by"] == "evidence" and self.overrides.touched_since(row["target"], deed.seen_step):
+        if row["settled_by"] == "evidence" and self.override_auditor.touched_since(row["target"], deed.seen_step):
             return  # a concurrent external change may be indistinguishable from ours
         if state == "succeeded" and not (deed.landed or (deed.not_up and row["settled_by"] == "evidence")):
             self.find(f"the ledger claims an effect that never happened ({name})")
