@@ -9,8 +9,10 @@ from collections import defaultdict
 from datetime import datetime
 
 from tests.histories.guarantees.history import History
+from tests.histories.guarantees.story import SWARM
 
 SLACK_S = 12  # the world's data is sampled at each step
+ROLLING_S = 60  # in which Swarm replaces the tasks of a service
 BY_PERSON = {"vote", "restore"}
 
 
@@ -75,6 +77,8 @@ class AuditedHistory(History):
         for stop in self.world.interruptions:
             running = self._running(actions, stop.at)
             named = {name for each in running for name in (each["target"], *each["effect"].get("stops", ()))}
+            if self.story.platform == SWARM:  # it goes on replacing tasks after the action has ended
+                named |= {each["target"] for each in actions if 0 < stop.at - _time(each["finished_at"]) < ROLLING_S}
             if running and stop.service not in named:
                 yield f"{stop} is not in the effect of {[each['id'] for each in running]}"
 
