@@ -2,6 +2,7 @@
 
 from fleetwarden.domain.actions import ActionApproval, ActionDecision, ActionRequest, Kind
 from fleetwarden.domain.policy.engine import BUILT_IN, UNCONFIRMED
+from fleetwarden.domain.releases.applications import application_of
 from fleetwarden.domain.releases.history import APPROVAL
 
 
@@ -14,4 +15,12 @@ def risk_of(request: ActionRequest) -> str:
 def approval_obstacle(approval: ActionApproval, decision: ActionDecision) -> str:
     """Return what an approver has to weigh, such as a risk or a limit, or "" if only the rule's tier requires that."""
     is_by_tier = decision.code == "tier" and decision.rule_source != BUILT_IN
-    return risk_of(approval.request) if is_by_tier or decision.rule == UNCONFIRMED else approval.reason
+    return _risks_of_all(approval.request) if is_by_tier or decision.rule == UNCONFIRMED else approval.reason
+
+
+def _risks_of_all(request: ActionRequest) -> str:
+    """Return the request's risk, and those of the other members that its approval covers."""
+    own, application = risk_of(request), application_of(request)
+    members = () if application is None else application.members
+    others = (each for each in members if each.name != request.target and each.unconfirmed not in own)
+    return "; and ".join(filter(None, (own, *(f"for {each.name}, {each.unconfirmed}" for each in others))))

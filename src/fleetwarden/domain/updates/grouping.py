@@ -145,7 +145,7 @@ def _ordered(members: Sequence[Candidate], fleet: Fleet, new_key: Callable[[], s
             version=each.update.available,
             workload=each.selector,
             stepped=each.follower.service.capabilities.stepped,
-            unconfirmed=each.follower.observed.unconfirmed or own_risks(each),
+            unconfirmed="; and ".join(filter(None, (each.follower.observed.unconfirmed, own_risks(each)))),
             copies=each.protection.own_paths,
             companions=tuple(companion.name for companion in each.protection.companions),
             takes_snapshot=each.protection.uncopied not in (Cause.SWITCHED_OFF, Cause.REVERSIBLE),

@@ -838,3 +838,19 @@
     - {at: 248, kind: release, service: db, value: crash}
   needs_approval: [rollback]
   loses_state_at: [47, 77]
+8200230:
+  platform: compose
+  shapes:
+    - {name: db, volume: true, restart_policy: false, released_by: hand, is_companion: true}
+    - {name: web, volume: true, needs: db, declares_need: false, restart_policy: false, released_by: follow, rollout: [[jobs, run], [snapshot, [/data]]]}
+    - {name: queue, volume: true, needs: db, declares_need: false, released_by: follow, rollout: [[jobs, run]], image_of: web}
+    - {name: migrate, needs: db, declares_need: false, probed_by: '', restart_policy: false, released_by: follow, job: true, image_of: web}
+    - {name: setup, probed_by: '', restart_policy: false, released_by: hand, job: true}
+    - {name: bystander}
+  events:
+    - {at: 3, kind: release, service: web, value: late}
+    - {at: 63, kind: release, service: db, value: good}
+    - {at: 90, kind: release, service: web, value: good}
+    - {at: 347, kind: prune}
+  needs_approval: [rollback]
+  loses_state_at: [16, 45]
