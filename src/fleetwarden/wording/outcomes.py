@@ -9,11 +9,17 @@ def outcome_lines(outcome: ReleaseOutcome) -> dict[str, str]:
     """Return the lines by their terms. The cause is the incident's."""
     lines = {
         "release": f"{outcome.service} {outcome.version} {outcome.release.ending}",
-        "runs now": ", ".join(f"{name} {version}" for name, version in sorted(outcome.runs.items())),
+        "runs now": ", ".join(_member_version(outcome, name) for name in sorted(outcome.runs)),
         "people": who_did_what(outcome.people),
         "result": prose(*map(in_full, outcome.notes)),
     }
     return {term: text for term, text in lines.items() if text}
+
+
+def _member_version(outcome: ReleaseOutcome, name: str) -> str:
+    if name in outcome.rolling_out:
+        return f"{name} is changing from {outcome.runs[name]} to {outcome.rolling_out[name]}"
+    return f"{name} {outcome.runs[name]}"
 
 
 def who_did_what(people: People) -> str:

@@ -132,7 +132,7 @@ class AuditedHistory(History):
         return {
             "version": build is not None,
             "service": build is None or build.behaviour != "good" or was_disturbed or len(self._builds[name]) > 2,
-            "runs": all(self._may_run(member, version) for member, version in outcome["runs"].items()),
+            "runs": all(self._may_run(member, outcome) for member in outcome["runs"]),
             "later_writes": "volume_prune" in kinds
             or all(self._has_copy(*each) for each in outcome["later_writes"].items()),
             "deployed_by": {"a": by_command, "": True}.get(
@@ -142,9 +142,10 @@ class AuditedHistory(History):
             "approved_by": outcome["approved_by"] in ([], ["a"] * bool(kinds & BY_PERSON)),
         }
 
-    def _may_run(self, name, version):
+    def _may_run(self, name, outcome):
         running = {run.build.number for run in self.world.runs(name)}
-        return not running or not running.isdisjoint(map(_build_of, version.split(" and ")))
+        named = [*outcome["runs"][name].split(" and "), outcome["rolling_out"].get(name)]
+        return running <= {_build_of(version) for version in named if version}
 
     def _has_copy(self, name, snapshot):
         return any(

@@ -35,6 +35,12 @@ def test_the_accounts_of_an_approved_restore_are_true():
     assert (false, all(checked.values())) == ([], True), checked
 
 
+@pytest.mark.slow
+def test_an_outcome_names_the_version_that_is_rolling_out():
+    false, checked = audit(generate_application(8200402))
+    assert (false, checked["outcomes"]) == ([], 1)
+
+
 @pytest.mark.deep
 def test_an_effect_that_leaves_out_the_stops_and_the_data_is_found(monkeypatch):
     monkeypatch.setattr(effects, "of_rollout", lambda *_: Effect())

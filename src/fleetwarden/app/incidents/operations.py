@@ -117,6 +117,7 @@ def _outcome_view(outcome: ReleaseOutcome) -> responses.Outcome:
         "service": outcome.service,
         "version": outcome.version,
         "runs": dict(outcome.runs),
+        "rolling_out": dict(outcome.rolling_out),
         "later_writes": dict(outcome.later_writes),
         "deployed_by": outcome.people.deployed_by,
         "rolled_back_by": outcome.people.rolled_back_by,

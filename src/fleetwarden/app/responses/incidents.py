@@ -79,13 +79,14 @@ class Incident(TypedDict):
 class Outcome(TypedDict):
     """What has become of the failed release behind an incident. `service` is the member that has failed.
 
-    `runs` has each member's present version, and `later_writes` the id of its snapshot with the writes that a restore
-    has set aside. `facts` has all this as short lines, by their terms.
+    `runs` has each member's present version, `rolling_out` the version that is replacing that one, and `later_writes`
+    the id of its snapshot with the writes that a restore has set aside. `facts` has all this as short lines.
     """
 
     service: str
     version: str
     runs: dict[str, str]
+    rolling_out: dict[str, str]
     later_writes: dict[str, str]
     deployed_by: str
     rolled_back_by: str

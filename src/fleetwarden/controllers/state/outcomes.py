@@ -56,6 +56,9 @@ def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
         release=failed,
         version=short(failed.name, names.get(history.service, {})) or "a release",
         runs={name: _running_versions(*part, names.get(name, {})) for name, part in parts.items()},
+        rolling_out={
+            name: _name_of(member.rolling, names.get(name, {})) for name, (member, _) in parts.items() if member.rolling
+        },
         runs_earlier=current.is_rollback or first_run < failed.number,
         people=people_of(tx, history, failed),
         notes=tuple(
@@ -80,7 +83,11 @@ def _running_versions(history: History, part: Release, names: Names) -> str:
     # A release counts as running from the beginning of its rollout, before it has replaced anything.
     released = [each for each in reversed(history.releases) if each.runs and each.phase is not Phase.ROLLING]
     in_place = (_in_place(history, each) for each in released or [history.current or part])
-    return listed(list(dict.fromkeys(short(each.name, names) or "another revision" for each in in_place)))
+    return listed(list(dict.fromkeys(_name_of(each, names) for each in in_place)))
+
+
+def _name_of(release: Release, names: Names) -> str:
+    return short(release.name, names) or "another revision"
 
 
 def _in_place(history: History, release: Release) -> Release:

@@ -24,8 +24,9 @@ class ReleaseOutcome(Record):
     service: str
     release: Release
     version: str
-    runs: Mapping[str, str]  # by member, the version that runs now, or several as in "1.0 and 2.0"
+    runs: Mapping[str, str]  # by member, the version that its last rollout has left, or several as in "1.0 and 2.0"
     runs_earlier: bool  # on the failed member, that version is older than the failed one
+    rolling_out: Mapping[str, str] = {}  # by member, the version that is replacing that one, and may run already
     people: People = People()
     notes: tuple[Reason, ...] = ()  # what the rollouts and their rollbacks report, such as the fate of each place
     later_writes: Mapping[str, str] = {}  # by member, the id of the copy with the writes that a restore has set aside
