@@ -393,8 +393,9 @@ class Oracle:
             self._check_final_state(shape, incidents, actions)
         for shape in (each for each in self.story.shapes if each.image_of):
             self._check_migrations(shape, actions) if shape.job else self._check_together(shape, incidents, actions)
+        taken = set()  # incidents may share a step, such as the end of a freeze, which works only once
         for incident in incidents:
-            self._check_step(incident)
+            self._check_step(incident, taken)
 
     def _is_undeclared(self, shape):
         """Whether its file has named another build since the registry went down."""
@@ -1237,10 +1238,11 @@ class Oracle:
         bad = last.behaviour not in ("good", "migrates") and last.number < max(run.build.number for run in runs)
         return ", after a return to a bad release" * bad
 
-    def _check_step(self, incident):
+    def _check_step(self, incident, taken):
         refused = hasattr(self.world, "refused_link") and self.world.refused_link(incident["id"])
         self._require(not refused, "bad_step", incident["service"], f"has a button that fails: {refused}")
-        for step in incident["next_steps"][:1]:
+        for step in (each for each in incident["next_steps"][:1] if each["command"] not in taken):
+            taken.add(step["command"])
             program, *words = shlex.split(step["command"].replace("--as …", "--as failed").replace("…", "offered"))
             if program == "fleetwarden" and words != ["doctor"]:  # which examines this machine
                 code, output = self.world.command(*words)
