@@ -67,7 +67,10 @@ class Plane(Workspace):
         self.registry["services"] = [entry | {"group": "default"}]
 
     def adopt(self):
-        self.initialize("--from", self.source, *(f"--{name}={value}" for name, value in self.options.items()))
+        options = [f"--{name}={value}" for name, value in self.options.items()]
+        self.initialize("--from", self.source, *options)
+        if self.registry.pop("discover", None):  # the trial changes each service's entry, so it needs them listed
+            self.registry["services"] = yaml.safe_load(self.command("discover", self.source, *options))["services"]
         if self.arm.shape.selector:
             self.registry |= {"services": [], "discover": [{"from": self.source, "group": "default", **self.options}]}
         for entry in self.registry["services"]:
