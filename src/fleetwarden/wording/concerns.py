@@ -92,7 +92,8 @@ ENTRIES: Mapping[str, Entry] = {
     Found.UPDATES_WOULD_ASK: Entry("The updates of {service} wait for you", "{why}", help="data-without-a-copy"),
     Found.ALL_PROTECTED: Entry(
         "{protected} protected",
-        "Each update first copies the data that it can change[, except as you have chosen for {accepted:list}]",
+        "Each update first examines and copies the data that it can change, and asks if it cannot"
+        "[, except as you have chosen for {accepted:list}]",
         joint=". ",
     ),
     Found.SOME_UNPROTECTED: Entry(

@@ -552,7 +552,7 @@ def _with_snapshot(tx: Tx, service: Service, params: Mapping[str, JsonValue], *,
     release = history.migration_since(target)
     if release is None or not release.snapshot or release.snapshot_removed:
         raise Refused(
-            f"nothing was proposed: {service.name} has no snapshot of the data of that version",
+            f"nothing was proposed: {service.name} has no snapshot from the end of that version's last run",
             code="no_snapshot",
             hint=f"choose one from fleetwarden snapshots list {service.name}, or roll back with --keep-data",
         )
