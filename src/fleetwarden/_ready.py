@@ -14,7 +14,7 @@ TIMEOUT_S = 8
 
 
 def main() -> str | None:
-    """Why it is not ready, or None."""
+    """Return the reason why the plane is not ready, or None if it is ready."""
     try:
         address = Path(os.environ.get("FLEET_DATA_DIR", ".fleetwarden"), ADDRESS_FILE).read_text(encoding="ascii")
         scheme, _, host = address.strip().partition("://")

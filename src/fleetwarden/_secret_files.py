@@ -7,7 +7,10 @@ SECRET_BYTES_MAX = 16_384  # a CI job's OIDC token can have several kilobytes
 
 
 def read_secret(file: Path) -> str:
-    """The one line in the file.  Raises ValueError: unreadable, empty, too long, not UTF-8, or more than one line."""
+    """Read a secret from a file that contains one line of text.
+
+    Raises ValueError if the file is unreadable, empty, too long, not UTF-8, or more than one printable line.
+    """
     try:
         secret = read_key(file).decode().strip()
     except UnicodeDecodeError:
@@ -20,14 +23,20 @@ def read_secret(file: Path) -> str:
 
 
 def read_token(file: Path) -> str:
-    """A secret that is sent in a header as it is. A transport would refuse any other, and show it in its error."""
+    """Read a secret that is sent unchanged in an HTTP header, and must therefore be ASCII.
+
+    The transport would refuse any other secret, and show it in its error.
+    """
     if not (token := read_secret(file)).isascii():
         raise ValueError(f"{file} is not one line of printable ASCII")
     return token
 
 
 def read_key(file: Path) -> bytes:
-    """A signing key, which may be binary, without a byte order mark or surrounding space.  Raises ValueError."""
+    """Read a signing key, which may be binary, and strip its byte order mark and surrounding space.
+
+    Raises ValueError.
+    """
     try:
         with file.open("rb") as opened:
             content = opened.read(SECRET_BYTES_MAX + 1)

@@ -83,7 +83,10 @@ def recommend(
 
     Raises Misconfigured, with the field and reason, for an invalid block or an argument out of range.
     """
-    history, changes = _entries("history", history, 0), _entries("changes", changes, -COUNT_MAX)
+    history, changes = (
+        _parse_age_count_pairs("history", history, 0),
+        _parse_age_count_pairs("changes", changes, -COUNT_MAX),
+    )
     for what, given in (("scaling block", scaling), ("signals", signals), ("aggregation", aggregation)):
         _require_mapping(what, given)
     block = read_block(located(dict(scaling), "scaling"), external_scaling=True)
@@ -102,7 +105,7 @@ def recommend(
         if not _number(value):
             raise Misconfigured(f"signal {name}: {value!r} is not a number")
     known = {target.signal for target in block.signals}
-    kinds = {name: _aggregation(name, text) for name, text in aggregation.items()}
+    kinds = {name: _parse_aggregation(name, text) for name, text in aggregation.items()}
     return recommendation_for(
         block,
         current=int(current),
@@ -120,7 +123,7 @@ def _require_mapping(what: str, given: object) -> None:
         raise Misconfigured(f"{what}: {type(given).__name__} was given, expected a mapping")
 
 
-def _entries(what: str, given: object, least: int) -> list[tuple[float, int]]:
+def _parse_age_count_pairs(what: str, given: object, least: int) -> list[tuple[float, int]]:
     if not isinstance(given, Iterable):
         raise Misconfigured(f"{what}: {type(given).__name__} was given, expected a list")
     entries = list(given)
@@ -150,7 +153,7 @@ def _float(value: float) -> float:
         return math.inf
 
 
-def _aggregation(name: str, text: str) -> Aggregation:
+def _parse_aggregation(name: str, text: str) -> Aggregation:
     try:
         return Aggregation(text)
     except ValueError:

@@ -75,7 +75,7 @@ def archive_name(number: int, seal_digest: str) -> str:
 
 
 def _archive_files(folder: Path, newest: str) -> list[Path]:
-    """The files of the archive up to `newest`, oldest first. Each names the one that it follows."""
+    """Return the archive's files up to `newest`, oldest first. Each file names its predecessor."""
     files: dict[Path, None] = {}
     name: str | None = newest
     while name is not None and (file := folder / Path(name).name) not in files:
@@ -118,7 +118,7 @@ class Report:
             self.told.append(words)
 
     def plain(self) -> dict[str, Any]:
-        """JSON-ready."""
+        """Return the report as JSON data."""
         tail = [{"kind": kind, "number": ref} for kind, ref in self.tail]
         counted = {name: getattr(self, name) for name in ("sealed", "seals", "texts", "checkpoints", "unsigned")}
         if self.archived:
@@ -227,7 +227,7 @@ class Verifier:
                 with _reading(file) as items:
                     next(items)
                     for item in items:
-                        self._archived_item(item)
+                        self._take_archived_item(item)
                 if self._report.faults > faults:
                     self._report.damaged.append(file.name)
         except (TypeError, ValueError) as error:
@@ -236,7 +236,7 @@ class Verifier:
             self._report.fault(f"the archive does not end with seal {last['number']} of the store")
         return ""
 
-    def _archived_item(self, item: Item) -> None:
+    def _take_archived_item(self, item: Item) -> None:
         if item["type"] == "seal":
             self._take_seal(item)
             return
@@ -275,11 +275,11 @@ class Verifier:
             self._report.fault(f"{name} was changed")
         else:
             if remember:
-                self._remember(kind, row)
+                self._remember_event_or_vote(kind, row)
             return True
         return False
 
-    def _remember(self, kind: str, row: Item) -> None:
+    def _remember_event_or_vote(self, kind: str, row: Item) -> None:
         if kind == "ledger_events":
             self._events_to = max(self._events_to, row["seq"])
             if row["topic"] == "approval":
@@ -360,7 +360,7 @@ class Verifier:
 
 
 def of_sqlite(file: Path) -> Iterator[Item]:
-    """The items of an export, read from a database file itself in one snapshot."""
+    """Yield the items of an export directly from a SQLite file, in one snapshot."""
     connection = sqlite3.connect(f"file:{quote(str(file))}?mode=ro", uri=True, isolation_level=None)
     connection.row_factory = sqlite3.Row
     count = 0
@@ -382,7 +382,7 @@ def _items(connection: sqlite3.Connection) -> Iterator[Item]:
     at, first = 0, -(2**63)
     if fact is not None and seals and str(seals[0]["last"]) == fact["value"]:
         for entry in connection.execute(between, [first, seals[0]["last"]]):
-            yield {"type": "retained", **_with_row(connection, entry)}
+            yield {"type": "retained", **_entry_with_row(connection, entry)}
         yield {"type": "archive", **seals[0]}
         at, first = 1, seals[0]["last"] + 1
     sealed = connection.execute(between, [first, covered])
@@ -390,12 +390,12 @@ def _items(connection: sqlite3.Connection) -> Iterator[Item]:
         while at < len(seals) and seals[at]["last"] < entry["position"]:
             yield {"type": "seal", **seals[at]}
             at += 1
-        yield {"type": "entry", **_with_row(connection, entry)}
+        yield {"type": "entry", **_entry_with_row(connection, entry)}
     for seal in seals[at:]:
         yield {"type": "seal", **seal}
     tail = "SELECT * FROM ledger WHERE position IS NULL OR position > ? ORDER BY seq"
     for entry in connection.execute(tail, [covered]):
-        yield {"type": "tail", **_with_row(connection, entry)}
+        yield {"type": "tail", **_entry_with_row(connection, entry)}
     for kind in ROWS:
         unchained = f"SELECT seq FROM {kind} WHERE seq NOT IN (SELECT ref FROM ledger WHERE kind = ?)"  # noqa: S608 -- ours
         for row in connection.execute(unchained, [kind]):
@@ -410,7 +410,10 @@ def _items(connection: sqlite3.Connection) -> Iterator[Item]:
 
 
 def _whole_text(connection: sqlite3.Connection, row: Item) -> Item:
-    """A row with a `base` holds a JSON list of new strings and of ranges to copy from that text."""
+    """Rebuild a stored text from its chain of deltas.
+
+    A row with a `base` contains a JSON list of new strings and of ranges to copy from that base text.
+    """
     chain = {row["digest"]: row}
     link = row
     while link.get("base") and link["base"] not in chain:
@@ -426,7 +429,7 @@ def _whole_text(connection: sqlite3.Connection, row: Item) -> Item:
     return {key: row[key] for key in ("digest", "kind", "name", "at")} | {"body": body}
 
 
-def _with_row(connection: sqlite3.Connection, entry: sqlite3.Row) -> Item:
+def _entry_with_row(connection: sqlite3.Connection, entry: sqlite3.Row) -> Item:
     kind, row = entry["kind"], None
     if kind in ROWS:
         columns = ", ".join(ROWS[kind].split())

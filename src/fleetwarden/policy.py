@@ -72,7 +72,7 @@ def evaluate(
         in_force = _policy(policy)
     except Misconfigured as invalid:
         error = str(invalid)
-    answer = _answer(_rule(in_force, request, ledger, fleet, now, overrides, freezes))
+    answer = _ruling_as_json(_evaluate_request(in_force, request, ledger, fleet, now, overrides, freezes))
     return answer | {"error": error} if error else answer
 
 
@@ -117,7 +117,7 @@ def _read_text(text: str, file: str) -> Policy:
     return read_policy(tree, text_digest=digest(text.encode("utf-8", "surrogatepass")))
 
 
-def _rule(
+def _evaluate_request(
     policy: Policy,
     request: Mapping[str, JsonValue],
     ledger: Sequence[Mapping[str, Any]],
@@ -139,7 +139,7 @@ def _rule(
     return decide(policy, rules, parsed, rows, situation, at)
 
 
-def _answer(ruling: Ruling) -> dict[str, JsonValue]:
+def _ruling_as_json(ruling: Ruling) -> dict[str, JsonValue]:
     return {
         "verdict": ruling.verdict.value,
         "code": ruling.code,

@@ -48,20 +48,20 @@ class ActionsOverHttp:
     ) -> Mapping[str, Any]:
         """Propose an action with `POST /actions`."""
         body = {"kind": kind, "target": target, "params": dict(params), "reason": reason, "idempotency_key": key}
-        return self._sent("POST", "/actions", body)
+        return self._send_request("POST", "/actions", body)
 
     def claim(self, action_id: str) -> Mapping[str, Any]:
         """Claim an authorised action with `POST /actions/{id}/claim`."""
-        return self._sent("POST", f"/actions/{quote(action_id, safe='')}/claim", {})
+        return self._send_request("POST", f"/actions/{quote(action_id, safe='')}/claim", {})
 
     def report(self, action_id: str, *, ok: bool, detail: str = "", code: str | None = None) -> Mapping[str, Any]:
         """Report the result with `POST /actions/{id}/result`."""
         body: dict[str, JsonValue] = {"ok": ok, "detail": detail}
-        return self._sent(
+        return self._send_request(
             "POST", f"/actions/{quote(action_id, safe='')}/result", body | ({"code": code} if code else {})
         )
 
-    def _sent(self, method: str, path: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    def _send_request(self, method: str, path: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
         try:
             with (
                 httpx2.Client(timeout=self._timeout_s, trust_env=False, follow_redirects=False) as client,
@@ -72,12 +72,12 @@ class ActionsOverHttp:
                     content += part
                     if len(content) > ANSWER_BYTES_MAX:
                         raise Retryable("the plane's response is too large")
-                return _read(response.status_code, bytes(content))
+                return _decode_response(response.status_code, bytes(content))
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, UnicodeError) as error:
             raise Retryable(f"the plane cannot be reached: {type(error).__name__}") from error
 
 
-def _read(status: int, body: bytes) -> Mapping[str, Any]:
+def _decode_response(status: int, body: bytes) -> Mapping[str, Any]:
     try:
         payload = _ANSWER.decode(body)
     except (msgspec.MsgspecError, RecursionError) as error:

@@ -26,6 +26,6 @@ class DiskSpace(NamedTuple):
 
 
 def disk_space(folder: Path) -> DiskSpace:
-    """Raises OSError."""
+    """Return the size and free space of the file system that contains the folder. Raises OSError."""
     usage = shutil.disk_usage(folder)
     return DiskSpace(usage.total, usage.free, usage.total - usage.used - usage.free if os.geteuid() == 0 else 0)

@@ -45,7 +45,10 @@ class SystemClock:
         return time.monotonic()
 
     def boot(self) -> Boot:
-        """Only Linux identifies a boot. Its monotonic clock stands still during a suspension."""
+        """Return the boot's id and the time that the machine has been suspended since that boot.
+
+        Only Linux identifies a boot. Its monotonic clock stands still during a suspension.
+        """
         if sys.platform != "linux":
             return Boot()
         return Boot(_boot_id(), time.clock_gettime(time.CLOCK_BOOTTIME) - time.monotonic())
@@ -63,5 +66,5 @@ class SystemIds:
         return secrets.token_hex(8)
 
     def fraction(self) -> float:
-        """A number in [0, 1)."""
+        """Return a random number in [0, 1)."""
         return secrets.randbits(_FRACTION_BITS) / (1 << _FRACTION_BITS)

@@ -186,7 +186,7 @@ class Plane:
         self.push: ReconcileTrigger | None = None  # not available while the substrates are built
         self._fleet_id = fleet_id(settings, self.store, self.ids)
         import_docker_state(self.store, settings.fleet_data_dir)
-        self._substrates = built = substrates.Substrates(settings, self._time, self._fleet_id, self._ended)
+        self._substrates = built = substrates.Substrates(settings, self._time, self._fleet_id, self._on_instance_exit)
         if self.neighbours is not None and built.observers:
             self.neighbours.register(self.ids.new())
         served = {**built.actuators, **put.actuators} if actuators is None else dict(actuators)
@@ -266,7 +266,7 @@ class Plane:
     def _bounded(self, actuator: FleetActuator) -> FleetActuator:
         return actuator if self.by_hand else DeadlineActuator(self.clock, actuator)
 
-    def _ended(self, service: str) -> None:
+    def _on_instance_exit(self, service: str) -> None:
         """Trigger a targeted pass when an instance exits. Called from the substrate's thread."""
         if self.settings.fleet_reconciler and self.push is not None:
             self.push.ended(service)
@@ -402,7 +402,7 @@ class Plane:
         self.push = ReconcileTrigger(
             self._time, self.reconciler, self.wakes, self._reconciler_lease, self._publish_soon
         )
-        self.components = Components(self._context(self.push))
+        self.components = Components(self._component_context(self.push))
         self.messages = self.components.notifications.views
         self.events = self.components.events.operations
         self._build_worker()
@@ -456,7 +456,7 @@ class Plane:
             handlers.update(component.handlers())
         self.worker = Worker(self.store, handlers, holder=self.holder, lease_s=self.settings.fleet_lease_ttl_s * 4)
 
-    def _context(self, trigger: ReconcileTrigger) -> ComponentContext:
+    def _component_context(self, trigger: ReconcileTrigger) -> ComponentContext:
         engines = OwnEngines(self._substrates, self._is_here)
         return ComponentContext(
             settings=self.settings,
@@ -495,7 +495,10 @@ class Plane:
         return self.loop.lease(RECONCILER)
 
     def _publish_soon(self, names: Collection[str]) -> None:
-        """Other planes learn about this host's processes only from its published observations."""
+        """Wake the host observer if any of these services runs on this host.
+
+        Other planes learn about this host's processes only from its published observations.
+        """
         services = self.configuration.current().last_good_fleet.services
         if any(name in services and services[name].host == self.settings.fleet_host for name in names):
             self.wakes.wake(HOST_OBSERVER)
@@ -524,7 +527,12 @@ class Plane:
         every = [
             polling(name=EXECUTOR, run=self._execute, shard="0" if shared is None else shared.host),
             polling(name="worker", run=lambda _: self.worker.run(), leased=False),
-            Subscription(name="configuration", interval_s=settings.fleet_config_poll_s, run=self._reread, leased=False),
+            Subscription(
+                name="configuration",
+                interval_s=settings.fleet_config_poll_s,
+                run=self._reload_configuration,
+                leased=False,
+            ),
             *(subscription for component in self.components.all for subscription in component.subscriptions()),
             Subscription(name=MONITOR, interval_s=5.0, run=lambda _: monitor.run(), leased=False, vital=False),
             polling(name=EXPIRY, interval_s=5.0, run=self.expiry.run, vital=False),
@@ -637,7 +645,7 @@ class Plane:
             self._recover_at = now + RECOVERY_GAP_S
         return settled + self.executor.run_prepared(fence)
 
-    def _reread(self, _: LeaseFence | None) -> bool:
+    def _reload_configuration(self, _: LeaseFence | None) -> bool:
         self.autoscaling.sources.file.refresh()
         for component in self.components.all:
             component.refresh()
@@ -665,7 +673,7 @@ class Plane:
         else:
             (pool or self.pool).submit(job)
 
-    def _facts(self) -> PlaneFacts:
+    def _build_facts(self) -> PlaneFacts:
         host = "" if self.neighbours is None else self.neighbours.host
         warnings = (*self._plugin_warnings, *self._substrates.fallbacks, *variable_warnings(self.settings, os.environ))
         if self.settings.fleet_update_first and not host:
@@ -675,7 +683,7 @@ class Plane:
         )
 
     def _build_views(self) -> None:
-        facts, shared = self._facts(), self.neighbours
+        facts, shared = self._build_facts(), self.neighbours
         silent: Callable[[], list[str]] = list if shared is None else shared.warnings
         self.fleet = FleetViews(
             self.clock,
@@ -718,7 +726,7 @@ class Plane:
 
     @cached_property
     def metrics(self) -> Metrics:
-        """Built at the first scrape, so that an idle plane does not load the Prometheus client."""
+        """The plane's metrics, built at the first scrape so that an idle plane loads no Prometheus client."""
         return Metrics(
             self.clock,
             self.store,
@@ -793,7 +801,7 @@ class Plane:
         return self._is_here(service)
 
     def authenticate(self, secret: str) -> Caller:
-        """The caller behind a stored token or a CI job's.  Raises Unauthenticated, Retryable."""
+        """Return the caller behind a stored token or a CI job's token. Raises Unauthenticated or Retryable."""
         return self.sso.authenticate(secret)
 
     def recognise(self, digest: str) -> Caller:
@@ -821,7 +829,7 @@ class Plane:
         self.loop.start()
 
     def _take_over(self) -> None:
-        """Do not wait out the leases and calls of a plane that died on this machine."""
+        """Take over the leases and calls of planes that died on this machine, without waiting for expiry."""
         in_process = {
             name: actuator.lateness_s
             for name, actuator in self._actuators.items()

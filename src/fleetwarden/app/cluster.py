@@ -83,7 +83,7 @@ class ClusterPeers:
         self._bell: Bell | None = None if by_hand else open_wakeup_channel(settings.store_address, clock, plane=holder)
 
     def register(self, fresh_id: str) -> None:
-        """Register this host with this data folder. Raises Misconfigured if it is registered with another.
+        """Register this host with this data folder. Raises Misconfigured if it has another folder.
 
         Two planes on one host with different data folders would start duplicate processes.
         """

@@ -17,7 +17,7 @@ def open_concerns(tx: Tx, service: str | None = None) -> list[responses.Concern]
     An update that is merely available is no warning.
     """
     return [
-        _view(each)
+        _concern_view(each)
         for each in tx.concerns.open()
         if each.announced and each.severity != "info" and service in (None, each.subject)
     ]
@@ -28,7 +28,7 @@ def further_concerns(tx: Tx, service: str | None = None) -> list[responses.Conce
     return [each for each in open_concerns(tx, service) if each["topic"] not in _SHOWN_FROM_THEIR_RECORDS]
 
 
-def _view(concern: Concern) -> responses.Concern:
+def _concern_view(concern: Concern) -> responses.Concern:
     return {
         "key": concern.key,
         "topic": concern.topic,

@@ -77,7 +77,7 @@ class Component:
         return ()
 
     def refresh(self) -> None:
-        """Reload its configuration file."""
+        """Reload the component's configuration file."""
 
     def close(self, *, wait: bool) -> None:
         """Release its threads; with `wait`, after the work in flight."""

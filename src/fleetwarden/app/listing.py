@@ -116,7 +116,10 @@ class Lists:
         self._store = store
 
     def page(self, caller: Caller, topic: str, page: Page) -> dict[str, JsonValue]:
-        """`{"items": [...], "next": cursor|null}`.  Raises Forbidden, Misconfigured, Refused, StoreUnavailable."""
+        """Return one page of a topic's records, as `{"items": [...], "next": cursor or null}`.
+
+        Raises Forbidden, Misconfigured, Refused or StoreUnavailable.
+        """
         require(caller, Role.VIEWER)
         kind = TOPICS[topic]
         if not 1 <= page.limit <= LIMIT_MAX:
@@ -142,7 +145,7 @@ class Lists:
         return item
 
     def watches_of(self, caller: Caller, actions: Sequence[str]) -> dict[str, Mapping[str, Any]]:
-        """The watches of those actions that have one, by action id."""
+        """Return the watches of these actions, by action id. Actions without a watch are left out."""
         require(caller, Role.VIEWER)
         found = self._store.read(lambda tx: {name: tx.watches.of_action(parse_id("X", name)) for name in actions})
         return {name: watch_view(watch) for name, watch in found.items() if watch is not None}

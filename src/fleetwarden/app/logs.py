@@ -70,7 +70,7 @@ class _OwnersFile(RotatingFileHandler):
             super().emit(logging.makeLogRecord(summary))
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
-        """The default prints a traceback for every line that a full disk refuses."""
+        """Report an unwritable log file once. The default prints a traceback for every refused line."""
         if not isinstance(error := sys.exception(), OSError):
             super().handleError(record)
         elif not self._failure_reported:

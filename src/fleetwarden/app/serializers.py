@@ -130,7 +130,7 @@ def execution(row: ActionExecution) -> core.Execution:
 
 
 def record(row: OutboxRecord) -> core.Action:
-    """An action: its outbox record."""
+    """Serialise an action from its outbox record."""
     return {
         "id": row.id,
         "action_id": row.id,
@@ -302,7 +302,10 @@ def health(row: FleetHealthEvidence) -> core.Health:
 
 
 def capture_view(row: StoredCapture) -> Item:
-    """`{at, digest, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`."""
+    """Serialise captured evidence.
+
+    The form is `{at, digest, instances: [{id, status, pid, version, started_at, ended, lines, cut}], problem?}`.
+    """
     instances = [
         {**replica, "started_at": rfc3339(replica.get("started_at"))}
         for replica in row.body.get("instances", ())

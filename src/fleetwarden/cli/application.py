@@ -105,7 +105,10 @@ class _TaskGroup(TyperGroup):
             below += command.commands.values() if isinstance(command, TyperGroup) else ()
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """A Compose service in which only the image was replaced still has Watchtower's command."""
+        """Parse the arguments, and fail with a migration hint if the first is a Watchtower option.
+
+        A Compose service in which only the image was replaced still has Watchtower's command.
+        """
         if args and (option := args[0].partition("=")[0]) in _OF_WATCHTOWER.split():
             ctx.fail(f"{option} is Watchtower's option. Use the command `up --from docker`, and see {_MOVING}")
         return super().parse_args(ctx, args)
@@ -138,7 +141,7 @@ class _TaskGroup(TyperGroup):
         super().format_options(ctx, formatter)
 
     def format_commands(self, *_: Any) -> None:
-        """`format_options` has listed them."""
+        """Print nothing, because `format_options` has already listed the commands."""
 
 
 def _version(wanted: bool) -> None:
@@ -175,7 +178,10 @@ def main(
 
 @cache
 def application(first_word: str = "") -> typer.Typer:
-    """With the name of a command, only that one is loaded: all take a tenth of a second and 4 MiB."""
+    """Build the CLI application.
+
+    If `first_word` names a command, only that command is loaded: loading all takes a tenth of a second and 4 MiB.
+    """
     app = typer.Typer(
         name="fleetwarden",
         cls=_TaskGroup,

@@ -40,12 +40,15 @@ class Backend(Protocol):
         """Return the backend's time at its last response, or None."""
 
     def page(self, topic: str, filters: Mapping[str, object]) -> Item:
-        """`{items, next}`; filters: target, kind, state, since (RFC 3339), limit, cursor."""
+        """Return one page of a topic, as `{items, next}`.
+
+        The filters are target, kind, state, since (RFC 3339), limit and cursor.
+        """
 
     def show(self, topic: str, name: str) -> Item: ...
 
     def ledger_page(self, cursor: str | None) -> Item:
-        """`{items, next}` of the sealed ledger's export; no cursor: from the beginning."""
+        """Return one page of the sealed ledger's export, as `{items, next}`. No cursor means the first page."""
 
     def ledger_text(self, digest: str) -> Item:
         """Return a configuration snapshot."""
@@ -59,7 +62,7 @@ class Backend(Protocol):
     def freeze_status(self) -> Item: ...
 
     def freeze(self, *, reason: str, for_s: float | None, scope: str, value: str) -> Item:
-        """`scope` is all, group, kind or service; `value` names which ("" for all)."""
+        """Freeze a scope: all, group, kind or service. `value` names which ("" for all)."""
 
     def thaw(self, *, reason: str, scope: str, value: str, freeze_id: str = "") -> Item:
         """Lift one freeze by its id, or the caller's own of a scope (`all` is the fleet), or else every freeze."""

@@ -49,7 +49,7 @@ class Answered(NamedTuple):
 
 
 def quoted(segment: str) -> str:
-    """A name as one segment of a path."""
+    """Percent-encode a name for use as one segment of a URL path."""
     return quote(segment, safe="")
 
 
@@ -154,18 +154,18 @@ class PlaneClient:
                 raise NotAPlane(self.url, f"status {response.status}, no header {PLANE_HEADER}")
             yield response
         except TimeoutError as error:
-            raise self._lost(method, connected, f"no answer within {self._timeout_s:.0f} s") from error
+            raise self._error_for_no_response(method, connected, f"no answer within {self._timeout_s:.0f} s") from error
         except (OSError, HTTPException) as error:
-            raise self._lost(method, connected, _why(error)) from error
+            raise self._error_for_no_response(method, connected, _why(error)) from error
         finally:
             connection.close()
 
     def _connection(self) -> HTTPConnection:
         if self._secure:
-            return HTTPSConnection(self._host, self._port, timeout=self._timeout_s, context=self._trust())
+            return HTTPSConnection(self._host, self._port, timeout=self._timeout_s, context=self._tls_context())
         return HTTPConnection(self._host, self._port, timeout=self._timeout_s)
 
-    def _trust(self) -> SSLContext | None:
+    def _tls_context(self) -> SSLContext | None:
         if self._certificate is None:
             return None
         context = ssl.create_default_context()
@@ -174,7 +174,7 @@ class PlaneClient:
             context.check_hostname, context.verify_flags = False, ssl.VERIFY_X509_PARTIAL_CHAIN
         return context
 
-    def _lost(self, method: str, begun: bool, why: str) -> FleetError:
+    def _error_for_no_response(self, method: str, begun: bool, why: str) -> FleetError:
         if begun and method != "GET":
             return OutcomeUnknown(
                 f"{self.url} received the request and did not respond: {why}",
@@ -199,7 +199,12 @@ def _date(header: str | None) -> Any:
 def as_error(status: int, body: Any, url: str) -> FleetError:
     """Convert an error response to the exception that an in-process call would have raised."""
     payload = body if isinstance(body, Mapping) else {}
-    detail = str(payload.get("detail") or payload.get("title") or _refused(payload) or f"refused with status {status}")
+    detail = str(
+        payload.get("detail")
+        or payload.get("title")
+        or _describe_batch_errors(payload)
+        or f"refused with status {status}"
+    )
     hint = str(payload.get("hint") or "")
     code = str(payload.get("code") or "") or None
     if status in (404, 405, 501) and code is None:  # other statuses may come from a proxy in front of a plane
@@ -220,7 +225,7 @@ def as_error(status: int, body: Any, url: str) -> FleetError:
     return FleetError(f"the plane failed: {detail}" if status >= 500 else detail, code=code, hint=hint)
 
 
-def _refused(problem: Mapping[str, Any]) -> str:
+def _describe_batch_errors(problem: Mapping[str, Any]) -> str:
     """Summarise the per-item errors of a rejected batch."""
     errors = problem.get("errors")
     listed = [entry for entry in errors if isinstance(entry, dict)] if isinstance(errors, list) else []

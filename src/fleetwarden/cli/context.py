@@ -111,9 +111,10 @@ class Call:
         return found
 
     def remote(self) -> PlaneClient | None:
-        """A client for the plane that was named or that runs here; None if none was named and none runs.
+        """Return a client for the plane that was named or that runs here, or None if there is neither.
 
-        Raises Retryable if what holds the data folder has no address (a plane that starts, another command).
+        Raises Retryable if the process that has locked the data folder has no address (a starting plane, or another
+        command).
         """
         url = self._url or os.environ.get("FLEET_URL") or self._setting("fleet_url")
         if url:
@@ -160,7 +161,7 @@ class Call:
         return client
 
     def versions(self, service: str) -> Mapping[str, Any]:
-        """For the short names of a service's images. Empty without a plane or such a service."""
+        """Fetch a service's versions, for the short names of its images. Returns {} on any failure."""
         try:
             return dict(self.plane().get(f"/services/{quoted(service)}/versions"))
         except FleetError:
@@ -187,7 +188,7 @@ class Call:
             return ""  # no local token; the remote plane will report that one is required
         if audience:
             return ActionsToken(system_clock(), audience, os.environ)
-        if running is None or _place(running.url) != _place(url):
+        if running is None or _url_origin(running.url) != _url_origin(url):
             return ""
         return self._setting("fleet_admin_token") or kept_token(self.settings) or ""
 
@@ -265,7 +266,7 @@ class Call:
         self.screen.raw(json.dumps(body, indent=2, ensure_ascii=False))
 
 
-def _place(url: str) -> tuple[str, str | None, int | None]:
+def _url_origin(url: str) -> tuple[str, str | None, int | None]:
     parts = urlsplit(url if "//" in url else f"http://{url}")
     try:
         return parts.scheme, parts.hostname, parts.port
@@ -275,15 +276,17 @@ def _place(url: str) -> tuple[str, str | None, int | None]:
 
 def connected[**P](command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
     """Make a command of a function whose first parameter is its Call: adds the options that all commands share."""
-    return _made(command, _shared)
+    return _with_shared_options(command, _options_with_connection)
 
 
 def unconnected[**P](command: Callable[Concatenate[Call, P], None]) -> Callable[..., None]:
     """Like `connected`, without the connection options, for commands that never call a plane."""
-    return _made(command, _shared_by_all)
+    return _with_shared_options(command, _options_without_connection)
 
 
-def _made[**P](command: Callable[Concatenate[Call, P], None], options: Callable[..., None]) -> Callable[..., None]:
+def _with_shared_options[**P](
+    command: Callable[Concatenate[Call, P], None], options: Callable[..., None]
+) -> Callable[..., None]:
     own = inspect.signature(command, eval_str=True)
     shared = inspect.signature(options, eval_str=True)
     parameters = [*list(own.parameters.values())[1:], *shared.parameters.values()]
@@ -304,7 +307,7 @@ def _made[**P](command: Callable[Concatenate[Call, P], None], options: Callable[
     return run
 
 
-def _shared(
+def _options_with_connection(
     ctx: typer.Context,
     config: ConfigOption = None,
     url: UrlOption = None,
@@ -314,5 +317,5 @@ def _shared(
     """The options that every command has, as a signature."""
 
 
-def _shared_by_all(ctx: typer.Context, config: ConfigOption = None, as_json: JsonOption = False) -> None:
+def _options_without_connection(ctx: typer.Context, config: ConfigOption = None, as_json: JsonOption = False) -> None:
     """The options of a command that reads files only, as a signature."""

@@ -25,7 +25,7 @@ def main() -> None:
     atexit.register(gc.freeze)  # the final garbage collection takes a tenth of a short command
     if not sys.stdout:
         sys.exit("fleetwarden: standard output is closed")
-    code = _run()
+    code = _run_application()
     try:
         sys.stdout.flush()
     except OSError as error:
@@ -40,7 +40,7 @@ def _output_failed(error: OSError) -> int:
     return 1
 
 
-def _run() -> int:
+def _run_application() -> int:
     for stream in (sys.stdout, sys.stderr):
         reconfigure = getattr(stream, "reconfigure", None)
         if reconfigure is not None:

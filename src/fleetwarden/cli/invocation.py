@@ -21,14 +21,14 @@ def program() -> str:
     """
     called = Path(sys.argv[0])
     if called.name == "__main__.py":
-        return f"{_on_path(Path(sys.executable))} -m {NAME}"
+        return f"{_command_for_file(Path(sys.executable))} -m {NAME}"
     if not called.is_file():
         return NAME
-    return _on_path(called) if called.is_absolute() else shlex.quote(from_here(called))
+    return _command_for_file(called) if called.is_absolute() else shlex.quote(from_here(called))
 
 
-def _on_path(file: Path) -> str:
-    """The bare name if the PATH leads to this very file, else a path that works from here."""
+def _command_for_file(file: Path) -> str:
+    """Return how to invoke a program: its bare name if the PATH leads to this file, else a usable path."""
     found = shutil.which(file.name)
     if found is not None and Path(found).samefile(file):
         return file.name
@@ -36,7 +36,10 @@ def _on_path(file: Path) -> str:
 
 
 def from_here(path: Path) -> str:
-    """A path as one would type it: relative below the working directory, else absolute, without `..` in it."""
+    """Return a path as a user would type it: relative below the working directory, else absolute.
+
+    The result contains no `..`.
+    """
     real = Path(os.path.normpath(path.absolute()))
     try:
         return str(real.relative_to(Path.cwd()))

@@ -32,10 +32,10 @@ class ActionsToken:
 
     def __call__(self) -> str:
         if self._clock.monotonic() >= self._renew_at:
-            self._token, self._renew_at = self._request(), self._clock.monotonic() + RENEW_S
+            self._token, self._renew_at = self._fetch_token(), self._clock.monotonic() + RENEW_S
         return self._token
 
-    def _request(self) -> str:
+    def _fetch_token(self) -> str:
         request = Request(self._url)  # noqa: S310  the scheme was checked
         request.add_unredirected_header("Authorization", f"Bearer {self._secret}")
         try:

@@ -22,10 +22,10 @@ def clean(text: object) -> str:
     if raw.isprintable():
         return raw
     joined = " ".join(part.strip() for part in raw.splitlines()) if "\n" in raw or "\r" in raw else raw
-    return "".join(char if char.isprintable() else _escaped(char) for char in joined)
+    return "".join(char if char.isprintable() else _escape_character(char) for char in joined)
 
 
-def _escaped(character: str) -> str:
+def _escape_character(character: str) -> str:
     if character == "\t" or unicodedata.category(character) == "Zs":
         return " "
     if character in "\u200c\u200d":  # joiners are part of emoji and of several scripts
@@ -64,16 +64,16 @@ class Screen:
         return cls(stream, width=width, colour=terminal and not dumb)
 
     def tone(self, text: str, tone: str) -> str:
-        """`text` in a colour, where colours are shown: good, warn, bad or quiet.  Padding is the caller's."""
+        """Colour `text` as good, warn, bad or quiet, if colours are shown. The caller does the padding."""
         code = _CODES.get(tone) if self._colour else None
         return f"\x1b[{code}m{text}\x1b[0m" if code and text.strip() else text
 
     def line(self, text: str = "", *, indent: int = 0, tone: str = "") -> None:
         """Print a sanitised line, wrapped with a hanging `indent`."""
-        for part in self._folded(clean(text), indent):
+        for part in self._wrap_to_width(clean(text), indent):
             self._write(self.tone(part, tone))
 
-    def _folded(self, text: str, indent: int) -> list[str]:
+    def _wrap_to_width(self, text: str, indent: int) -> list[str]:
         room = self.width
         if room is None or width_of(text) <= room or room - indent < _NARROWEST:
             return [text]
@@ -102,7 +102,7 @@ class Screen:
             self._write(" " * indent + more)
 
     def raw(self, text: str) -> None:
-        """Text that is already safe and complete, such as JSON."""
+        """Print text unchanged. It must already be safe and complete, as JSON is."""
         self._out.write(text + "\n")
 
     def clear(self) -> None:

@@ -171,7 +171,7 @@ class ApprovalService:
             raise Refused(f"the token {token} has been revoked", code="not_an_approver")
         self._still_wanted(tx, approval)
         voted = tx.approvals.vote(seq, vote)
-        self._note(tx, voted, vote.by, "granted", vote.reason)
+        self._write_journal_entry(tx, voted, vote.by, "granted", vote.reason)
         return tx.approvals.amend(seq, token=token) if token else voted
 
     def _still_wanted(self, tx: Tx, approval: ActionApproval) -> None:
@@ -206,7 +206,7 @@ class ApprovalService:
                 raise Conflict(
                     f"{current.id} is {_describe_status(current)}: it can no longer be rejected", code="already_decided"
                 )
-            self._note(tx, current, by, "rejected", reason)
+            self._write_journal_entry(tx, current, by, "rejected", reason)
             _drop_prepared(tx, current, f"{current.id} was rejected by {by}")
             if current.request.kind == Kind.ROLLBACK:
                 application = application_of(current.request)
@@ -223,7 +223,8 @@ class ApprovalService:
     def expire_due(self, fence: LeaseFence | None = None) -> int:
         """Expire overdue pending and granted approvals, and return the count.
 
-        An approval whose action has started cannot expire. `fence` is the calling pass's lease, checked for each.
+        An approval whose action has started cannot expire. `fence` is the calling pass's lease, checked before each
+        approval is expired.
         """
         read = self._store.read(
             lambda tx: (tx.now(), tx.approvals.in_state(ApprovalState.PENDING, ApprovalState.GRANTED))
@@ -278,7 +279,7 @@ class ApprovalService:
             if not pending:
                 return []
             context = inputs.open(tx, [approval.request.target for approval in pending])
-            writes = (self._reviewed(context, approval, fleet, observation) for approval in pending)
+            writes = (self._review_pending(context, approval, fleet, observation) for approval in pending)
             return [write for write in writes if write is not None]
 
         def run(tx: Tx) -> None:
@@ -290,13 +291,15 @@ class ApprovalService:
         if self._store.read(changed):
             self._store.transact("review_approvals", run)
 
-    def _reviewed(
+    def _review_pending(
         self, context: PolicyContext, approval: ActionApproval, fleet: Fleet, observation: Observation
     ) -> Callable[[], object] | None:
-        """The write that a pending approval needs, if any."""
+        """Review a pending approval, and return a function that withdraws or amends it, or None."""
         tx, request = context.tx, approval.request
         service = fleet.services.get(request.target)
-        subject = _subject(approval, (service, _conclusive(request, service, observation.of(request.target))))
+        subject = _subject(
+            approval, (service, _conclusive_observation(request, service, observation.of(request.target)))
+        )
         subject.approval = None  # nothing is waived yet
         block = first_block(context, subject, Stage.REVIEW)
         if block is None and request.source in (Source.AUTOSCALER, Source.DEPLOY_WATCH):
@@ -317,7 +320,7 @@ class ApprovalService:
             tx.after_commit(self._wakes.reconciler(approval.request.target))
 
     def _withdraw(self, tx: Tx, approval: ActionApproval, reason: str, *, allowed: bool) -> None:
-        self._note(tx, approval, "reconciler", "withdrew", reason)
+        self._write_journal_entry(tx, approval, "reconciler", "withdrew", reason)
         if allowed and approval.request.kind == Kind.ROLLBACK:  # its watch retries only an expired request
             end_approval(tx, approval, ApprovalState.EXPIRED, f"withdrawn: {reason}")
             requeue_rollback(tx, approval.request)
@@ -465,7 +468,7 @@ class ApprovalService:
         return current
 
     @staticmethod
-    def _note(tx: Tx, approval: ActionApproval, by: str, what: str, reason: str) -> None:
+    def _write_journal_entry(tx: Tx, approval: ActionApproval, by: str, what: str, reason: str) -> None:
         tx.journal.write(
             topic="approval",
             actor=by,
@@ -519,10 +522,13 @@ def _unobserved(subject: Subject) -> str | None:
     return undecidable(subject.request, subject.observed)
 
 
-def _conclusive(
+def _conclusive_observation(
     request: ActionRequest, service: Service | None, observed: ObservedService | None
 ) -> ObservedService | None:
-    """The observation by which a pending request may be withdrawn. An outage of a running service may still pass."""
+    """Return the observation if it can justify withdrawing a pending request, or else None.
+
+    An outage of a running service is not conclusive, because it may be temporary.
+    """
     if service is None or observed is None:
         return None
     if observed.missing:

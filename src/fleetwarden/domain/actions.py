@@ -93,7 +93,7 @@ class Evidence(Record, gc=False):
 
 
 class Revision(Record, gc=False):
-    """What a replica is started from: a version, and the digest of its definition where the substrate has one."""
+    """The version that a replica starts from, with its definition's digest if the substrate has one."""
 
     version: str = ""
     definition: str = ""
@@ -151,7 +151,10 @@ class ActionRequest(Record, gc=False):
 
     @property
     def application(self) -> JsonValue:
-        """The release of several services that it is a part of, or None. A person's is an update or a restore."""
+        """The release of several services that this request is part of, or None.
+
+        For a manual request, that release is an update or a restore.
+        """
         by_person = self.source == Source.OPERATOR and self.kind in (Kind.DEPLOY, Kind.ROLLBACK)
         restores = self.kind == Kind.ROLLBACK and "snapshot" in self.params
         own = self.source in (Source.FOLLOW, Source.DEPLOY_WATCH) or by_person or restores or self.is_remedy
@@ -168,7 +171,10 @@ class ActionRequest(Record, gc=False):
         return replace(self, evidence=replace(self.evidence, facts={**self.evidence.facts, name: value}))
 
     def digest(self) -> str:
-        """Digest of kind, target, identity and params, and of its application's members. Approvals are bound to it."""
+        """Return the digest that approvals are bound to: kind, target, identity, params and members.
+
+        The members are those of the request's application, if it has one.
+        """
         params = self.params
         if self.application:
             params = {

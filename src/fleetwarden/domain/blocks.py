@@ -66,7 +66,7 @@ class Cause(StrEnum):
 
 
 class Disposition(Enum):
-    """What a block does to a request that has already been decided."""
+    """The effect of a block on a request that has already been decided."""
 
     WAIT = auto()  # it is checked again later
     RETRY = auto()  # its authorisation is dropped; a grant is kept, and a controller may propose it again

@@ -18,7 +18,7 @@ from fleetwarden.domain.records import Record
 
 
 class Topic(StrEnum):
-    """What a concern is about. The values are stored."""
+    """The category of a concern. The values are stored."""
 
     PRESUMED_JOB = auto()
     LOST_DATA = auto()
@@ -40,7 +40,7 @@ class Topic(StrEnum):
 
 
 class Found(Code):
-    """What a loop has found, and how that has ended."""
+    """Message codes for the conditions that controllers find, and for how those conditions end."""
 
     TAKEN_FOR_JOB = auto()
     STARTED_WITHOUT_DATA = auto()
@@ -158,7 +158,7 @@ class Concern(Record, omit_defaults=True):
 
     @property
     def key(self) -> str:
-        """What identifies it, also as a pager's alert."""
+        """The concern's identifier, which also identifies its alert in a pager."""
         return f"{self.topic}:{self.name}"
 
     @property

@@ -106,7 +106,7 @@ class StoreUnavailable(Retryable):
 
 
 class OutcomeUnknown(FleetError):
-    """It may or may not have happened.  Look for evidence; never repeat blindly."""
+    """An operation may or may not have taken effect. Look for evidence; never repeat it blindly."""
 
     code = "outcome_unknown"
 

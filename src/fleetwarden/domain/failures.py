@@ -71,7 +71,7 @@ class Halted(Code):
 
 
 class Note(Code):
-    """What a rollout has done, and what it has left for a person to know."""
+    """Message codes for what a rollout has done, and for what an operator should know afterwards."""
 
     # Its work
     ITS_BACKUP = auto()

@@ -114,7 +114,7 @@ class SubstrateSpec(Protocol):
 
     @property
     def host(self) -> str | None:
-        """The host whose plane manages it.  "": not placed yet; None: any plane may act."""
+        """The host whose plane manages the service: "" if not placed yet, None if any plane may act."""
 
     @property
     def versions(self) -> Mapping[str, VersionSpec]:
@@ -125,7 +125,10 @@ class SubstrateSpec(Protocol):
         """Declared environment variables.  Values of secret ones are masked in captured output."""
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:
-        """The facts that an approval is bound to; a change voids it.  Includes `host` unless that is None."""
+        """Return the facts that an approval is bound to, so that a change of them voids the approval.
+
+        They include `host` unless that is None.
+        """
 
     def definition(self, version: str) -> str:
         """Digest of everything that a replica of this version is started from, or "" if that is not declared here."""
@@ -191,7 +194,7 @@ class ProcessSpec(Record):
 
     @property
     def variables(self) -> Mapping[str, str]:
-        """Those that a process is started with."""
+        """The environment variables that a process is started with."""
         return self.env if self.pin_env_file else {**self.env, **self.env_file}
 
     def scaling_advice(self) -> list[tuple[str, str]]:
@@ -205,7 +208,10 @@ class ProcessSpec(Record):
         return [key for key, words in (("env", assignments), ("command", self.command)) if has_named_secret(words)]
 
     def definition(self, version: str) -> str:
-        """Probes and the stop grace are left out: an edit of only those applies to the replicas that run."""
+        """Return the digest of the version's command, working directory, environment and port.
+
+        Probes and the stop grace are left out, so that an edit of only these fields applies to running replicas.
+        """
         return _definition(tuple(self.command_of(version)), self.cwd, tuple(self.env.items()), self.port)
 
     def pinned_definition(self, version: str) -> str:
@@ -297,17 +303,17 @@ class Service(Record):
 
     @property
     def substrate(self) -> str:
-        """The name of its substrate, or "" for a service that an injected observer and actuator serve."""
+        """The name of the service's substrate, or "" if an injected observer and actuator serve it."""
         return "" if self.spec is None else self.spec.substrate
 
     @property
     def process(self) -> ProcessSpec | None:
-        """Its substrate block if it runs as local processes. Only that substrate reads it."""
+        """The service's substrate block if it runs as local processes. Only that substrate reads the block."""
         return self.spec if isinstance(self.spec, ProcessSpec) else None
 
     @property
     def application(self) -> str:
-        """Its Compose project, Swarm stack or namespace, or ""."""
+        """The service's Compose project, Swarm stack or namespace, or ""."""
         return str(getattr(self.spec, "application", ""))
 
     def quarantine_of(self, revision: Revision) -> str:
@@ -346,7 +352,7 @@ class Service(Record):
         return self.delegated_to or ("native" if self.scaling is None else self.scaling.controller_mode)
 
     def with_controller_mode(self, mode: str) -> Service:
-        """A copy with this replica writer.  Its declared count is no longer enforced."""
+        """Return a copy with this controller mode, whose declared replica count is no longer enforced."""
         scaling = None if self.scaling is None else msgspec.structs.replace(self.scaling, controller_mode=mode)
         delegated_to = "" if mode == "native" else mode
         return msgspec.structs.replace(self, scaling=scaling, delegated_to=delegated_to, replicas_unmanaged=True)
@@ -438,7 +444,7 @@ class Fleet(Record, dict=True):
 
     @cached_property
     def index(self) -> FleetIndex:
-        """Built on first use."""
+        """The index of the fleet's services, built on first use."""
         return FleetIndex(self.services)
 
     def overlaid(self, changed: Mapping[str, Service], *, minimums: tuple[str, ...] = ()) -> Fleet:
@@ -545,7 +551,7 @@ class Listening(Record):
 
     @property
     def awaited(self) -> tuple[int, ...]:
-        """The ports of which its successor has to open one. If there are none, any port will do."""
+        """The ports of which a replacement replica must open at least one. If empty, any port will do."""
         return tuple(port for port in self.published if port in self.ports)
 
 

@@ -55,7 +55,10 @@ class Glob:
         return not other.literals or self == other or (self.literals >= other.literals and other.matches(self.pattern))
 
     def warning(self) -> str:
-        """For a pattern without `sets`: a warning if some of its text was probably meant as a pattern, else ""."""
+        """Return a warning if literal text was probably meant as a pattern, or "".
+
+        This applies to a pattern without `sets`.
+        """
         found = _PATTERN_LIKE.search(_SET_IN_NAME.sub("", self.pattern))
         return (
             f"{found[0]!r} matches only itself here; write a list of values, or a range such as [0-9]" if found else ""
@@ -72,7 +75,7 @@ class Glob:
 
 
 def escape_name(name: str) -> str:
-    """The pattern without `sets` that matches only this name."""
+    """Escape a name so that, as a pattern without `sets`, it matches only itself."""
     return re.sub(r"[*?]|\[(?!bot\])", r"[\g<0>]", name)
 
 
@@ -100,9 +103,10 @@ def _tokens(pattern: str, *, sets: bool) -> tuple[list[Token], bool]:
 
 
 def examples(globs: Collection[Glob], states_max: int) -> list[str]:
-    """Return one shortest name for each combination of these patterns that a name can match, the empty one included.
+    """Return one shortest name for each combination of these patterns that a name can match.
 
-    It searches the product of the patterns' automata. Raises ValueError if that has more than `states_max` states.
+    The empty combination is included. This searches the product of the patterns' automata, and raises ValueError if
+    that has more than `states_max` states.
     """
     patterns = [glob.tokens for glob in globs]
 
@@ -138,7 +142,7 @@ def _accepts(token: Token, char: str) -> bool:
 
 
 def _distinct_characters(tokens: Collection[Token]) -> list[str]:
-    """Return one character for each way in which these tokens can respond."""
+    """Return one character for each class of characters that these tokens treat alike."""
     literals = sorted({text for is_literal, text in tokens if is_literal})
     wild = [token for token in tokens if not token[0]]
     others: dict[tuple[bool, ...], str] = {}

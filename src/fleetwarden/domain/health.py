@@ -67,8 +67,11 @@ class FleetHealthEvidence(Record):
 
 
 def roll_up(statuses: Sequence[HealthStatus]) -> HealthStatus:
-    """One status from many: none or all unavailable → unavailable; any partial or unavailable → partial; any degraded
-    → degraded; else healthy."""
+    """Combine several health statuses into one.
+
+    The result is unavailable if all are unavailable or the list is empty, partial if any is partial or unavailable,
+    degraded if any is degraded, and otherwise healthy.
+    """
     if all(status is HealthStatus.UNAVAILABLE for status in statuses):
         return HealthStatus.UNAVAILABLE
     if any(status in (HealthStatus.PARTIAL, HealthStatus.UNAVAILABLE) for status in statuses):
@@ -129,7 +132,7 @@ def assess(dependencies: Sequence[DependencyHealth], now: Micros) -> FleetHealth
         autoscaling_ready=status is HealthStatus.HEALTHY and signals_healthy,
         generated_at=now,
         dependencies={
-            name: _evidence(dependency, s, now) for name, (s, dependency) in sorted((aged | sources).items())
+            name: _dependency_evidence(dependency, s, now) for name, (s, dependency) in sorted((aged | sources).items())
         },
     )
 
@@ -138,7 +141,7 @@ def _aged(dependency: DependencyHealth, now: Micros) -> HealthStatus:
     return HealthStatus.UNAVAILABLE if now - dependency.checked_at > dependency.max_age_us else dependency.status
 
 
-def _evidence(dependency: DependencyHealth, status: HealthStatus, now: Micros) -> DependencyEvidence:
+def _dependency_evidence(dependency: DependencyHealth, status: HealthStatus, now: Micros) -> DependencyEvidence:
     stale = ("evidence is too old",) if status is not dependency.status else ()
     fresh = None if dependency.last_success_at is None else max(0.0, seconds(now - dependency.last_success_at))
     kept = tuple(text[:DIAGNOSTIC_LENGTH_MAX] for text in (*stale, *dependency.diagnostics)[:DIAGNOSTICS_MAX])

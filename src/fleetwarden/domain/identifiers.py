@@ -53,7 +53,7 @@ def digest(value: Any) -> str:
 
 
 def instant(when: datetime) -> Micros:
-    """An aware datetime as microseconds; exact.  A naive one raises ValueError."""
+    """Convert an aware datetime to exact microseconds. Raises ValueError for a naive datetime."""
     if when.tzinfo is None:
         raise ValueError("a time needs a zone")
     return (when - EPOCH) // timedelta(microseconds=1)
@@ -85,14 +85,14 @@ def seconds(span: Micros) -> float:
 
 
 def show_id(prefix: str, number: int) -> str:
-    """`D`, 238 → `D-238`."""
+    """Format a record's id: the prefix `D` and the number 238 give `D-238`."""
     return f"{prefix}-{number}"
 
 
 def parse_id(prefix: str, text: str) -> int:
-    """The number of an id of that kind: `D-238`, `d-238`, `238` and, for approvals, `action_approval:238`.
+    """Parse an id such as `D-238`, `d-238` or `238`, and return its number.
 
-    Raises Misconfigured for anything else, naming the form that is expected.
+    Approvals also accept `action_approval:238`. Raises Misconfigured for anything else, naming the expected form.
     """
     long = LONG_PREFIX.get(prefix)
     body = text.strip()
@@ -135,12 +135,12 @@ def host_problem(name: str) -> str | None:
 
 
 def show_replica(replica: str) -> str:
-    """`#0` for a number, and a name as it is."""
+    """Format a replica's id for display: a number as `#0`, and a name unchanged."""
     return f"#{replica}" if replica.isdecimal() else replica
 
 
 def describe_replicas(states: Iterable[tuple[str, str]]) -> str:
-    """Replicas and their states as one text, which has each state once: `#0, #2 starting; #1 exited with code 1`."""
+    """Describe replicas grouped by state: `#0, #2 starting; #1 exited with code 1`."""
     names: dict[str, list[str]] = {}
     for replica, state in states:
         names.setdefault(state, []).append(show_replica(replica))

@@ -22,7 +22,7 @@ _PINNED = re.compile(r"@sha256:([0-9a-f]{12})[0-9a-f]{52}")
 
 
 class Reference(Record):
-    """`name` is the repository as it was written. `tag` is "" only beside a digest."""
+    """A parsed image reference. `name` is the repository as written; `tag` is "" only beside a digest."""
 
     name: str
     registry: str
@@ -67,7 +67,7 @@ def names_of_version(version: str) -> set[str]:
 
 
 def parse_reference(text: str) -> Reference | None:
-    """None unless the text names an image in a repository."""
+    """Parse an image reference, or return None unless the text names an image in a repository."""
     found = _REFERENCE.fullmatch(text) if len(text) <= 512 and not DIGEST.fullmatch(text) else None
     if found is None:
         return None
@@ -91,7 +91,7 @@ def digest_in(version: str) -> str:
 
 
 def unpinned(version: str) -> str:
-    """The version without the digest after its tag. One that has no tag stays as it is."""
+    """Return the version without the digest after its tag. A version without a tag is unchanged."""
     reference = parse_reference(version)
     return version.partition("@")[0] if reference is not None and reference.tag else version
 
@@ -115,7 +115,7 @@ def abbreviated(text: str) -> str:
 
 
 def architecture(machine: str) -> str:
-    """The name that images have for a kernel's machine type."""
+    """Convert a kernel's machine type to the architecture name that images use."""
     return _ARCHITECTURES.get(machine, machine)
 
 
@@ -126,7 +126,10 @@ def image_in(definition: str) -> str:
 
 
 def with_image_id(version: str, definition: str) -> str:
-    """For a text about a tag that another tool may have moved. `rollouts.names` has the short name of the result."""
+    """Append the definition's short image id to an unpinned version, whose tag may have been moved.
+
+    The result is for messages. `rollouts.names` has its short name.
+    """
     image = image_in(definition).removeprefix("sha256:")
     return f"{version}@{image}" if image and "@" not in version and parse_reference(version) else version
 

@@ -81,7 +81,7 @@ class Course(StrEnum):
 
 
 class DataState(StrEnum):
-    """What a release or its rollback has done to an application's data."""
+    """The state of an application's data during a release or its rollback."""
 
     UNCHANGED = "unchanged"  # nothing of the release has run on the data
     COPIED = "copied"  # a snapshot has the data, and nothing of the release has run on it
@@ -141,7 +141,7 @@ class Lifecycle[S: StrEnum]:
         return to
 
     def reach(self, current: S, to: S) -> S:
-        """Like `advance`, but staying in the same state is allowed too."""
+        """Return the state `to` after checking the transition. Unlike `advance`, this allows no change."""
         return to if current is to else self.advance(current, to)
 
     def is_end(self, state: S) -> bool:

@@ -9,7 +9,7 @@ from enum import StrEnum, auto
 
 
 class Verb(StrEnum):
-    """What a next step does. The values appear in the API."""
+    """The action of a next step. The values appear in the API."""
 
     # To look
     STATUS = auto()

@@ -68,7 +68,7 @@ _BY_NAME: Final = {kind.value: kind for kind in NoticeKind}
 
 
 def kind_of(actor: str, detail: Mapping[str, JsonValue]) -> NoticeKind:
-    """A notice's kind. `OTHER` is for one whose detail names no kind, such as a plug-in's."""
+    """Return a notice's kind, or `OTHER` if its detail names no kind, as with a plug-in's notice."""
     for field in ("notification", "incident"):
         if isinstance(name := detail.get(field), str) and name in _BY_NAME:
             return _BY_NAME[name]

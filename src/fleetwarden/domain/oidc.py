@@ -69,7 +69,10 @@ class JobSpec(Record):
 
 
 class SsoDocument(Record):
-    """`by_login` maps a folded value of the person claim to a person, and `by_subject` maps a `sub`."""
+    """The parsed contents of `sso.yml`.
+
+    `by_login` maps a folded value of the person claim to a person, and `by_subject` maps a `sub`.
+    """
 
     provider: ProviderSpec | None = None
     groups: Mapping[str, Access] = {}

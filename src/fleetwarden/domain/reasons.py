@@ -20,7 +20,7 @@ class Reason(Record, omit_defaults=True):
 
     @property
     def last_output(self) -> str:
-        """The first output that this reason or a nested one has beside its sentence, or ""."""
+        """The first captured output of this reason or a nested reason, except quoted output, or ""."""
         nested = (each for each in self.parts() if isinstance(each, Reason) and each.code != Untyped.QUOTE)
         return next((each.output for each in nested if each.output), "")
 
@@ -60,7 +60,7 @@ class Code(StrEnum):
 
 
 class Untyped(Code):
-    """What has no code of its own."""
+    """Codes for free text and quoted output, which have no specific reason code."""
 
     TEXT = "text"  # a row of an earlier release, or the words of a plug-in, an engine or a person
     QUOTE = "quote"  # its `output`, within a sentence; empty for a reader who may not see output

@@ -152,7 +152,7 @@ class Failed(StrEnum):
 
 
 class Restore(Record):
-    """What has gone wrong so far in the restore of a snapshot. Empty once the restore has succeeded."""
+    """The failures so far in the restore of a snapshot. Empty once the restore has succeeded."""
 
     retries: int = 0
     failure: str = ""  # why its last run failed

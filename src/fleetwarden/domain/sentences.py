@@ -12,7 +12,7 @@ _ENDS_IN_COMMAND = re.compile(r"(?::|\brun|\bsee) (?:fleetwarden|docker|kubectl)
 
 
 def sentence(text: str) -> str:
-    """One line that ends in a full stop."""
+    """Return the text as one line that ends in a full stop."""
     line = " ".join(text.split())
     return line if not line or line[-1] in ".…?" else f"{line}."
 
@@ -23,7 +23,10 @@ def capitalised(clause: str) -> str:
 
 
 def prose(*clauses: str) -> str:
-    """Each distinct clause as a sentence, without a final full stop. Names keep their case, and commands their end."""
+    """Join the distinct clauses as sentences, without adding a final full stop.
+
+    Names keep their case, and a clause that ends in a command gets a semicolon instead of a full stop.
+    """
     kept = list(dict.fromkeys(filter(None, clauses)))
     text = "".join(kept[:1])
     for before, clause in pairwise(kept):
@@ -35,13 +38,13 @@ def prose(*clauses: str) -> str:
 
 
 def clipped(text: str, characters_max: int) -> str:
-    """One line, cut between words."""
+    """Return the text as one line, truncated between words if it exceeds `characters_max`."""
     line = abbreviated(" ".join(text.replace("\0", "").split()))
     return line if len(line) <= characters_max else f"{line[:characters_max].rsplit(' ', 1)[0]} …"
 
 
 def listed(names: Sequence[str], count: int = 0) -> str:
-    """`a, b and 8 more`. `count` is the total, if there are more than the names."""
+    """Format names as in `a, b and 8 more`. `count` is the total, if `names` is incomplete."""
     count = max(count, len(names))
     if count > _NAMED_MAX:
         return f"{', '.join(names[: _NAMED_MAX - 2])} and {count - len(names[: _NAMED_MAX - 2])} more"

@@ -23,7 +23,7 @@ def shard_of(service: str, count: int) -> int:
 
 
 def lease_name(number: int, count: int) -> str:
-    """The `shard` of a lease. Names sort by number, which is the lock order."""
+    """Return the `shard` value of a shard's lease. These names sort by number, which is the lock order."""
     return f"{number:02d}/{count}"
 
 

@@ -227,7 +227,7 @@ class _Run:
         """Apply a recommendation unless cooldown or rate limits block it, checked in the autoscaler's order."""
         before, now = self._current, int(self._load.ticks.times[place])
         up = desired > before
-        if before and self._cools(now, up=up):
+        if before and self._is_in_cooldown(now, up=up):
             return Reason.SKIP_COOLDOWN
         if self._block.behavior is not None:
             self._changes = [change for change in self._changes if now - change[0] < CHANGES_KEPT_US]
@@ -249,7 +249,7 @@ class _Run:
         single.consume()
         return reason
 
-    def _cools(self, now: Micros, *, up: bool) -> bool:
+    def _is_in_cooldown(self, now: Micros, *, up: bool) -> bool:
         if self._last is None:
             return False
         until = self._cooling.get(up)

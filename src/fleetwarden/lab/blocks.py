@@ -55,7 +55,7 @@ def _near(service: str, fleet: Fleet) -> str:
 
 
 def declared_signals(folder: Path, default_url: str) -> SignalsDocument:
-    """The signals of the folder's `signals.yml`, and the built-in ones, as a plane has them. Raises Misconfigured."""
+    """Return the built-in signals and those of the folder's `signals.yml`. May raise Misconfigured."""
     path = find_yaml(folder / SIGNALS)
     document = read_document(path, path.name)
     declared = SignalsDocument()
@@ -77,12 +77,12 @@ def alternative(text: str, service: str, declared: ScalingBlock | None) -> tuple
         return _short(text), _read(_laid_over(node, declared), f"--compare {_short(text)}")
     path = Path(text)
     node = read_tree(path)
-    inner = _inner(node, service)
+    inner = _find_block_in_file(node, service)
     return path.name, _read(inner, f"{text} cannot be used")
 
 
-def _inner(node: Node, service: str) -> Node:
-    """The block within a file."""
+def _find_block_in_file(node: Node, service: str) -> Node:
+    """Return the service's scaling block from a file that has a block, an entry or a list of services."""
     if not node.mapping:
         raise Misconfigured(f"{node.file} cannot be used", [Problem(node.file, node.line, "it is not a mapping")])
     if (only := _block_of(node)) is not None:
@@ -104,7 +104,7 @@ def _inner(node: Node, service: str) -> Node:
 
 
 def _block_of(entry: Node) -> Node | None:
-    """Its `scaling` block, or the one that its `autoscale` line stands for."""
+    """Return the entry's `scaling` block, or the block that its `autoscale` line stands for."""
     if (written := entry.get(line.KEY)) is None:
         return entry.get("scaling")
     if isinstance(block := line.read_line(written), ScalingError):

@@ -49,11 +49,11 @@ def picture(name: str, load: Load, run: Backtest, top: int) -> str:
         f'<svg viewBox="0 0 {WIDTH} {height}" role="img" aria-label="{html.escape(label)}">',
         *_grid(top, y),
         *_hours(began, span),
-        "".join(f'<rect class="blind" x="{a:g}" y="{TOP}" width="{b - a:g}" height="{PLOT}"/>' for a, b in _runs(
+        "".join(f'<rect class="blind" x="{a:g}" y="{TOP}" width="{b - a:g}" height="{PLOT}"/>' for a, b in _true_ranges(
             blind, x, ends)),
         f'<path class="need" d="{_area(x, ends, need, y)}"/>',
         f'<path class="band" d="{_band(x, ends, low, high, y)}"/>',
-        f'<path class="count" d="{_line(x, ends, run.replicas[edges], y)}"/>',
+        f'<path class="count" d="{_step_line_path(x, ends, run.replicas[edges], y)}"/>',
         f'<path class="short" d="{_bars(x, ends, short)}"/>',
         *_marks(run.actions, began, span),
         "</svg>",
@@ -83,8 +83,10 @@ def _hours(began: Micros, span: Micros) -> Iterator[str]:
         yield f'<text x="{x:.1f}" y="{base + 16}" text-anchor="{anchor}">{label}</text>'
 
 
-def _runs(where: NDArray[np.bool_], x: NDArray[np.float64], ends: NDArray[np.float64]) -> Iterator[tuple[float, float]]:
-    """Stretches of neighbouring columns, as (from, to)."""
+def _true_ranges(
+    where: NDArray[np.bool_], x: NDArray[np.float64], ends: NDArray[np.float64]
+) -> Iterator[tuple[float, float]]:
+    """Yield the (from, to) x range of each run of neighbouring columns in which `where` is true."""
     start: float | None = None
     for place, holds in enumerate(where):
         if holds and start is None:
@@ -96,7 +98,7 @@ def _runs(where: NDArray[np.bool_], x: NDArray[np.float64], ends: NDArray[np.flo
         yield start, float(ends[-1])
 
 
-def _line(x: NDArray[np.float64], ends: NDArray[np.float64], counts: Ints, y: Height) -> str:
+def _step_line_path(x: NDArray[np.float64], ends: NDArray[np.float64], counts: Ints, y: Height) -> str:
     parts, last = [], None
     for at, count in zip(x, counts, strict=True):
         if last is None:

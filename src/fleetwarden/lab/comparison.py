@@ -59,7 +59,7 @@ class Comparison:
                 "needed_replicas": {"lowest": int(known.min()), "highest": int(known.max())},
             },
             "notes": list(self.notes),
-            "blocks": [_plain(name, run, self.load) for name, run in self.runs],
+            "blocks": [_run_as_json(name, run, self.load) for name, run in self.runs],
         }
 
 
@@ -119,7 +119,7 @@ def _caveats(ticks: Ticks, blocks: Sequence[tuple[str, ScalingBlock]], ready_aft
     return notes
 
 
-def _plain(name: str, run: Backtest, load: Load) -> dict[str, JsonValue]:
+def _run_as_json(name: str, run: Backtest, load: Load) -> dict[str, JsonValue]:
     times = load.ticks.times
     changed = np.flatnonzero(np.diff(run.replicas)) + 1
     timeline = [(int(times[0]), int(run.replicas[0])), *((int(times[n]), int(run.replicas[n])) for n in changed)]

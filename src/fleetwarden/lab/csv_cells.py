@@ -80,15 +80,15 @@ class Cells:
         self._has_local_dates = False
 
     def time(self, text: str, *, fold: int = 0) -> Micros:
-        """`fold` selects the second occurrence of a local time that repeats."""
-        at = _number(text)
+        """Parse a cell as a time. `fold` selects the second occurrence of a local time that repeats."""
+        at = _parse_number(text)
         if at is not None:
             at = at / 1000 if at > SECONDS_MAX else at
             if not 0 <= at <= SECONDS_MAX:
                 raise BadCell(f"invalid time {short(text)}: expected seconds or milliseconds since 1970")
             return round(at * SECOND)
         try:
-            when = self._datetime(text)
+            when = self._parse_datetime(text)
             at = (when if when.tzinfo else when.replace(tzinfo=self.zone, fold=fold)).timestamp()
         except ValueError, OverflowError:
             expected = "a time such as 2026-12-01 08:00:00, or Unix seconds; remove rows of totals or units"
@@ -99,43 +99,47 @@ class Cells:
 
     def lacks_zone(self, text: str) -> bool:
         """Whether a valid time is read in `zone`."""
-        return _number(text) is None and self._datetime(text).tzinfo is None
+        return _parse_number(text) is None and self._parse_datetime(text).tzinfo is None
 
-    def _datetime(self, text: str) -> datetime:
+    def _parse_datetime(self, text: str) -> datetime:
         try:
             return datetime.fromisoformat(text.strip())
         except ValueError:
             if not (parts := _LOCAL_TIME.fullmatch(" ".join(text.lower().split()))):
                 raise
         self._has_local_dates = True
-        year, month, day = self._date(parts)
+        year, month, day = self._year_month_day(parts)
         hour = int(parts["hour"] or 0)
         if parts["half"]:
             hour = hour % 12 + (12 if parts["half"] == "pm" else 0)
         zone = "Z" if (parts["zone"] or "").isalpha() else parts["zone"] or ""
         return datetime.fromisoformat(f"{year}-{month:02}-{day:02}T{hour:02}{parts['rest'] or ':00'}{zone}")
 
-    def _date(self, parts: re.Match[str]) -> tuple[int, int, int]:
+    def _year_month_day(self, parts: re.Match[str]) -> tuple[int, int, int]:
         first, second, third = parts.group("first", "second", "third")
         if first.isalpha():
             year, month, day = third, first, second
         elif len(first) == 4 or (len(third) <= 2 and self._date_order is DateOrder.YMD):
             year, month, day = first, second, third
-        elif second.isalpha() or (first == second and len(third) == 4) or self._order(parts) is DateOrder.DMY:
+        elif (
+            second.isalpha()
+            or (first == second and len(third) == 4)
+            or self._resolve_date_order(parts) is DateOrder.DMY
+        ):
             year, month, day = third, second, first
         else:
             year, month, day = third, first, second
         month_number = _MONTHS.index(month[:3]) + 1 if month.isalpha() else int(month)
         return int(year) + (2000 if len(year) == 2 else 0), month_number, int(day)
 
-    def _order(self, parts: re.Match[str]) -> DateOrder:
+    def _resolve_date_order(self, parts: re.Match[str]) -> DateOrder:
         if self._date_order is None:
-            self._date_order = self._evident_order(parts)
+            self._date_order = self._infer_date_order(parts)
         if self._date_order is DateOrder.YMD:
             raise BadCell(f"{short(parts[0])} does not begin with the year: correct --date-order")
         return self._date_order
 
-    def _evident_order(self, parts: re.Match[str]) -> DateOrder:
+    def _infer_date_order(self, parts: re.Match[str]) -> DateOrder:
         is_day_first = parts["separator"] == "." or _DAY_FIRST.search(self._text)
         if not is_day_first and _MONTH_FIRST.search(self._text):
             return DateOrder.MDY
@@ -146,20 +150,20 @@ class Cells:
         return DateOrder.DMY
 
     def value(self, text: str) -> float:
-        """A sample, or NaN for a gap."""
+        """Parse a cell as a sample; return NaN for a gap."""
         text = text.strip()
         if self._mark is None and _AMBIGUOUS.fullmatch(text):
             self.ambiguous.setdefault(DecimalMark(text[-4]), text)
             return 0.0
         for mark in DecimalMark if self._mark is None else (self._mark,):
-            if (number := _number_with(mark, text)) is not None:
+            if (number := _parse_with_mark(mark, text)) is not None:
                 if "." in text or "," in text:
                     self._evident.add(mark)
                     self._has_thousands_point |= mark is DecimalMark.COMMA and "." in text
                 return number
         if re.fullmatch(r"[0-9][0-9.,]*\s?[^0-9.,]+", text):
             raise BadCell(f"invalid number {short(text)}: it has a unit; {_UNFORMATTED}")
-        if self._mark is not None and any(_number_with(mark, text) is not None for mark in DecimalMark):
+        if self._mark is not None and any(_parse_with_mark(mark, text) is not None for mark in DecimalMark):
             raise BadCell(f"invalid number {short(text)}: expected a decimal {self._mark.name.lower()}")
         if (word := _WORDS.get(text.casefold())) is None:
             raise BadCell(f"invalid number {short(text)}: leave the cell empty if nothing was measured")
@@ -173,24 +177,27 @@ class Cells:
         return DecimalMark.POINT if self._evident == {DecimalMark.POINT} or (is_plain and not self._evident) else None
 
     def count(self, text: str) -> float:
-        """A replica count, or NaN for a gap."""
+        """Parse a cell as a replica count; return NaN for a gap."""
         number = self.value(text)
         if not math.isnan(number) and (not 0 <= number <= COUNT_MAX or number % 1):
             raise BadCell(f"invalid replica count {short(text)}: expected a whole number")
         return number
 
 
-def _number_with(mark: DecimalMark, text: str) -> float | None:
-    """The number under this decimal mark, or None if the text is no such number."""
+def _parse_with_mark(mark: DecimalMark, text: str) -> float | None:
+    """Parse a number that uses this decimal mark, or return None."""
     if _GROUPED[mark].fullmatch(text):
         text = re.sub(f"[^0-9{mark}]", "", text)
     elif mark is DecimalMark.COMMA and "." in text:
         return None
-    return _number(text.replace(mark, "."))
+    return _parse_number(text.replace(mark, "."))
 
 
-def _number(text: str) -> float | None:
-    """A decimal number such as 12, -0.5 or 1e3, or None; Python would also take 1_000, nan and digits of any script."""
+def _parse_number(text: str) -> float | None:
+    """Parse a decimal number such as 12, -0.5 or 1e3, or return None.
+
+    Unlike `float`, this rejects 1_000, nan and digits of other scripts.
+    """
     try:
         number = float(text)
     except ValueError:

@@ -33,7 +33,7 @@ _HEADER = re.compile(rf'(?i)(?:^|[,;|\t]) *"?(?:{"|".join(TIME_HEADS)})"? *(?:[,
 
 
 def read_csv(path: Path, signals: Sequence[str], notation: Notation = INFERRED) -> Recording:
-    """The recording in that file.  Raises Misconfigured naming each bad line."""
+    """Read a recording from a CSV file. Raise Misconfigured, naming each bad line."""
     name = str(path)
     try:
         if not path.is_file():
@@ -53,7 +53,7 @@ def read_csv(path: Path, signals: Sequence[str], notation: Notation = INFERRED) 
 
 
 def parse_csv(text: str, name: str, signals: Sequence[str], notation: Notation = INFERRED) -> Recording:
-    """The recording in that text.  `signals`: which columns are wanted.  Raises Misconfigured naming each bad line."""
+    """Parse the `signals` columns of CSV text into a recording. Raise Misconfigured, naming each bad line."""
     whole = text
     if declared := _SEP_LINE.match(text):
         text = text[declared.end() :]
@@ -130,7 +130,7 @@ class _Reading:
         if not self._width:
             self._width = len(row)
             if not self._headless(row):
-                self._heads(line, [cell.strip() for cell in row])
+                self._read_header(line, [cell.strip() for cell in row])
                 return
         if len(row) != self._width:
             self.problem(line, f"{len(row)} cells where the first line has {self._width}")
@@ -178,7 +178,10 @@ class _Reading:
         return Recording(self._name, self._times, self._values, self._replicas, tuple(self.notes))
 
     def _note_repeats(self) -> None:
-        """A clock change repeats a few times. If most are repeated, the file has several series or lacks seconds."""
+        """Add a note on repeated times, or reject the file if most times repeat.
+
+        A clock change repeats only a few times. If most repeat, the file has several series or lacks seconds.
+        """
         if not self._repeated:
             return
         count, line = len(self._repeated), min(self._repeated.values())
@@ -188,7 +191,10 @@ class _Reading:
         self.notes.append(f"{times} repeated, first in line {line}: the last value in the file is kept")
 
     def _next_time(self, cell: str) -> Micros:
-        """The first two rows set the order. It also resolves the hour that repeats when summer time ends."""
+        """Parse the next row's time, and check that it follows the order of the first two rows.
+
+        That order also resolves the hour that repeats when summer time ends.
+        """
         earlier, zone = self._cells.time(cell), self._cells.zone
         if self._last < 0:
             if self._cells.lacks_zone(cell):
@@ -223,7 +229,7 @@ class _Reading:
             return True
         return False
 
-    def _heads(self, line: int, heads: list[str]) -> None:
+    def _read_header(self, line: int, heads: list[str]) -> None:
         wanted = f"time,{','.join(self._signals)}"
         if heads[0].casefold() not in TIME_HEADS:
             self._refuse(line, f"begins with {heads[0]!r}: the first line is a header such as {wanted}")

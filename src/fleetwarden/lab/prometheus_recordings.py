@@ -50,9 +50,9 @@ class Range:
 
 
 def source_of(place: str, document: SignalsDocument, folder: Path) -> PrometheusSource:
-    """The server at a URL, or the one that `signals.yml` calls by that name (with its credentials).
+    """Return the Prometheus source for a URL, or for a source name in `signals.yml`.
 
-    Raises Misconfigured.
+    A declared source comes with its credentials. Raise Misconfigured if `place` is neither.
     """
     if place in document.prometheus:
         return PrometheusSource(document.prometheus[place], folder)

@@ -81,17 +81,17 @@ def at_ticks(recording: Recording, *, every_us: Micros | None = None, max_age_s:
     gaps = np.sort(np.diff(times))
     step = int(gaps[(len(gaps) - 1) // 2])  # lower median: in a short recording, half may be gaps
     if every_us is None:
-        return _row_by_row(recording.name, times, columns, replicas, step, unusable)
-    return _every(recording.name, times, columns, replicas, every_us, max_age_s, unusable)
+        return _one_tick_per_row(recording.name, times, columns, replicas, step, unusable)
+    return _evenly_spaced_ticks(recording.name, times, columns, replicas, every_us, max_age_s, unusable)
 
 
-def _row_by_row(
+def _one_tick_per_row(
     name: str, times: Ints, columns: Mapping[str, Floats], replicas: Floats | None, step: Micros, unusable: int
 ) -> Ticks:
     gaps = np.diff(times)
     missing = np.where(gaps > GAP * step, np.rint(gaps / step).astype(np.int64) - 1, 0)
     filled = int(missing.sum())
-    _few_enough(name, len(times) + filled)
+    _check_tick_count(name, len(times) + filled)
     if filled:
         places = np.arange(len(times)) + np.concatenate(([0], np.cumsum(missing)))
         total = len(times) + filled
@@ -106,7 +106,7 @@ def _row_by_row(
     return Ticks(times=times, values=columns, replicas=replicas, step_us=step, unusable=unusable, filled=filled)
 
 
-def _every(
+def _evenly_spaced_ticks(
     name: str,
     times: Ints,
     columns: Mapping[str, Floats],
@@ -116,7 +116,7 @@ def _every(
     unusable: int,
 ) -> Ticks:
     count = int((times[-1] - times[0]) // every) + 1
-    _few_enough(name, count)
+    _check_tick_count(name, count)
     if count < 2:
         raise Misconfigured(
             f"{name} is shorter than one interval of {every / SECOND:g} s", hint="give a shorter --every, or none"
@@ -144,7 +144,7 @@ def _every(
     )
 
 
-def _few_enough(name: str, ticks: int) -> None:
+def _check_tick_count(name: str, ticks: int) -> None:
     if ticks > TICKS_MAX:
         raise Misconfigured(
             f"{name} would be {ticks:,} ticks, at most {TICKS_MAX:,} can be replayed",

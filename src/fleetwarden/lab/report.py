@@ -40,7 +40,7 @@ _KEY = (
 
 
 def span_words(seconds: float) -> str:
-    """`45 s`, `12 min`, `3.4 h`, `2.1 d`."""
+    """Format a duration, as in `45 s`, `12 min`, `3.4 h` or `2.1 d`."""
     if seconds < 120:
         return f"{seconds:.0f} s"
     if seconds < 7200:
@@ -95,7 +95,7 @@ def page(found: Comparison) -> str:
 
 
 def document(title: str, body: str) -> str:
-    """A page with the reports' style."""
+    """Wrap `body` in a complete HTML page with the reports' style."""
     return (
         '<!doctype html>\n<html lang="en"><head><meta charset="utf-8">'
         '<meta name="viewport" content="width=device-width,initial-scale=1">'
@@ -105,20 +105,20 @@ def document(title: str, body: str) -> str:
 
 
 def _section(found: Comparison, name: str, run: Backtest, top: int) -> str:
-    block = html.escape(", ".join(f"{key}: {_written(value)}" for key, value in run.block.raw.items()))
+    block = html.escape(", ".join(f"{key}: {_as_flow_yaml(value)}" for key, value in run.block.raw.items()))
     chart = f'<div class="chart" tabindex="0">{picture(name, found.load, run, top)}</div>'
-    return f"<h2>{html.escape(name)}</h2><code>{{{block}}}</code>{chart}{_actions(run)}"
+    return f"<h2>{html.escape(name)}</h2><code>{{{block}}}</code>{chart}{_actions_html(run)}"
 
 
-def _written(value: object) -> str:
+def _as_flow_yaml(value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{key}: {_written(item)}" for key, item in value.items()) + "}"
-    return "[" + ", ".join(map(_written, value)) + "]" if isinstance(value, list) else str(value)
+        return "{" + ", ".join(f"{key}: {_as_flow_yaml(item)}" for key, item in value.items()) + "}"
+    return "[" + ", ".join(map(_as_flow_yaml, value)) + "]" if isinstance(value, list) else str(value)
 
 
-def _actions(run: Backtest) -> str:
+def _actions_html(run: Backtest) -> str:
     if not run.actions:
         return "<p>No change.</p>"
     shown = run.actions[:ACTIONS_SHOWN]

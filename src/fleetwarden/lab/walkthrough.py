@@ -66,12 +66,12 @@ def walk(folder: Path, tell: Callable[[Step], None] = lambda _: None) -> list[St
     (folder / "data").mkdir()
     world = _World(folder, tell)
     with world.plane():
-        _growing(world)
-        _cooling(world)
-        _missing(world)
+        _show_scale_up(world)
+        _show_cooldown(world)
+        _show_missing_sample(world)
     with world.plane():
-        _restarted(world)
-        _windows(world)
+        _show_plane_restart(world)
+        _show_stabilization_window(world)
     return world.steps
 
 
@@ -158,7 +158,7 @@ class _World:
         self._tell(step)
 
 
-def _growing(world: _World) -> None:
+def _show_scale_up(world: _World) -> None:
     world.chapter("More load than the target")
     world.round()
     world.check("3 replicas at 60 of 60 each: the count stays", "3 (deadband)", f"{world.count()} ({world.code()})")
@@ -173,7 +173,7 @@ def _decided(done: ActionExecution) -> str:
     return f"{'done' if done.ok else 'failed'}, {'with' if done.decision_seq else 'without'} a decision"
 
 
-def _cooling(world: _World) -> None:
+def _show_cooldown(world: _World) -> None:
     world.chapter(f"Cooldown: {COOLDOWN_S:g} s after a change, to its very end")
     world.load(QUIET)
     for _ in range(3):
@@ -189,7 +189,7 @@ def _cooling(world: _World) -> None:
     world.check("at exactly the end it is over", 3, world.count())
 
 
-def _missing(world: _World) -> None:
+def _show_missing_sample(world: _World) -> None:
     world.chapter("A missing sample is not zero")
     world.load(TARGET)
     world.until(world.scaled_at() + round(COOLDOWN_S * SECOND))
@@ -213,7 +213,7 @@ def _missing(world: _World) -> None:
     world.check("signals keep what they were given; what has no value is missing, not 0", "60, missing", actual)
 
 
-def _restarted(world: _World) -> None:
+def _show_plane_restart(world: _World) -> None:
     world.chapter("A restart: another plane on the same store")
     end = world.scaled_at() + round(COOLDOWN_S * SECOND)
     world.load(BUSY)
@@ -228,7 +228,7 @@ def _restarted(world: _World) -> None:
     world.check("2 × 90 / 60 = 3", 3, world.count())
 
 
-def _windows(world: _World) -> None:
+def _show_stabilization_window(world: _World) -> None:
     world.chapter("A load that dips for one sample: without a stabilization window, and with one of 120 s")
     both = ("nervous", "calm")
     world.load(TARGET, *both)

@@ -36,10 +36,10 @@ class Selection(Record):
 
 
 class Scanned(Record):
-    """`rows` has the seq and time of each match, newest first.
+    """The result of one bounded scan.
 
-    The next scan continues before the seq `rest`, which is 0 at the end of the table. Its rows are no newer than
-    `horizon`.
+    `rows` has the seq and time of each match, newest first. The next scan continues before the seq `rest`, which is 0
+    at the end of the table. That scan's rows are no newer than `horizon`.
     """
 
     rows: Sequence[tuple[int, Micros]] = ()

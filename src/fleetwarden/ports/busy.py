@@ -18,4 +18,4 @@ class BusyReader(Protocol):
         """
 
     def cpu_percent(self, service: Service) -> Mapping[str, float | None]:
-        """Measure the present CPU use of its replicas, by their ids. This takes about a second."""
+        """Measure the current CPU use of the service's replicas, by replica id. This takes about a second."""

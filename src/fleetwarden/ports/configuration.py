@@ -47,4 +47,7 @@ class ConfigurationSource(Protocol):
         """Reload files whose digest changed, and return whether the snapshot changed."""
 
     def freeze_file(self) -> str:
-        """Path of a FREEZE file that exists now (not cached), or "".  An unreadable folder counts as frozen."""
+        """Return the path of a FREEZE file that exists now (not cached), or "".
+
+        An unreadable folder counts as frozen.
+        """

@@ -30,7 +30,7 @@ class ServiceOverrides(Protocol):
         """Insert an override, ending any open one as `replaced`."""
 
     def end(self, seq: int, *, how: str, by: str) -> Override:
-        """Raises NotFound, Conflict if it has ended already."""
+        """End an override. Raise NotFound, or Conflict if it has already ended."""
 
     def active(self, services: Sequence[str] | None = None) -> Sequence[Override]:
         """Return active overrides ordered by service, optionally limited to `services`."""
@@ -39,7 +39,7 @@ class ServiceOverrides(Protocol):
         """Return expired overrides that have not been ended yet."""
 
     def list(self, page: Page) -> Sequence[Override]:
-        """`target` filters by service."""
+        """Return a page of overrides. `target` filters by service."""
 
 
 class ForeignDraft(Record):
@@ -58,7 +58,10 @@ class ForeignChanges(Protocol):
         """Record drift at `tx.now()`."""
 
     def move(self, seq: int, *, came_from: ForeignState, to: ForeignState, by: str, note: str = "") -> ForeignChange:
-        """Compare-and-swap. Raises NotFound or IllegalMove. Adopted drift never expires or pauses anything."""
+        """Change a drift record's state by compare-and-swap. Raise NotFound or IllegalMove.
+
+        Adopted drift never expires or pauses anything.
+        """
 
     def active(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
         """Return adopted drift and unexpired holds, oldest first, optionally limited to `services`."""
@@ -67,7 +70,7 @@ class ForeignChanges(Protocol):
         """Return held drift whose hold has expired."""
 
     def list(self, page: Page) -> Sequence[ForeignChange]:
-        """`target` filters by service, `state` by status, `kind` by field."""
+        """Return a page of drift records. `target` filters by service, `state` by status, `kind` by field."""
 
 
 class Baselines(Protocol):

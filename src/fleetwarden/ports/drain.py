@@ -24,4 +24,4 @@ class DrainProvider(Protocol):
     """Supplies drain evidence.  Calls come from several threads, and may repeat for one action."""
 
     def evidence(self, service: Service, built_in: DrainEvidence, /) -> DrainEvidence | None:
-        """Confirm, amend or replace the substrate's own assessment within a few seconds.  None refuses."""
+        """Confirm, amend or replace the substrate's drain evidence within a few seconds; None refuses."""

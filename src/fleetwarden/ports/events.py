@@ -33,15 +33,16 @@ class Events(Protocol):
         """
 
     def get(self, seq: int) -> StoredEvent:
-        """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
+        """Return the event, or raise NotFound. A write transaction on PostgreSQL locks the row."""
 
     def these(self, seqs: Sequence[int]) -> Mapping[int, StoredEvent]:
         """Return these events by their numbers. Unknown ones are omitted."""
 
     def list(self, page: Page) -> Sequence[StoredEvent]:
-        """Newest first.  `target` filters by service, `kind` by source, `state` by phase.
+        """Return a page of events, newest first.
 
-        The state `firing` leaves out the events of alerts that have resolved since.
+        `target` filters by service, `kind` by source, `state` by phase. The state `firing` leaves out the events of
+        alerts that have resolved since.
         """
 
     def append_log(self, seq: int, entry: Mapping[str, JsonValue], *, status: str | None = None) -> StoredEvent:

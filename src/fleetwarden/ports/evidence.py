@@ -38,7 +38,7 @@ class InstanceEvidence(Record):
     warnings: tuple[str, ...] = ()  # the platform's own events about the replica, masked, oldest first
 
     def __repr__(self) -> str:
-        """Without `unmasked`, since a log line or a traceback may quote this record."""
+        """Show every field except `unmasked`, since a log line or a traceback may quote this record."""
         shown = (f"{name}={getattr(self, name)!r}" for name in self.__struct_fields__ if name != "unmasked")
         return f"InstanceEvidence({', '.join(shown)})"
 
@@ -94,9 +94,9 @@ class LogReader(Protocol):
     """Optional part of a `Substrate`, for people who read and search logs. Without it, its evidence is shown."""
 
     def read_logs(self, service: Service, query: LogQuery, /) -> Iterator[RawLog]:
-        """Read one replica at a time, with one line more than requested if there is one.
+        """Read the logs one replica at a time, with one line more than requested if a log has more.
 
-        Raises Retryable before it returns if the replicas cannot be listed.
+        Raise Retryable before returning if the replicas cannot be listed.
         """
 
 

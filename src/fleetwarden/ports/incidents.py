@@ -19,26 +19,26 @@ class Faults(Protocol):
     def forget(self, services: Sequence[str]) -> None: ...
 
     def assigned(self, services: Sequence[str] | None = None) -> Mapping[str, int]:
-        """The incident of each of these services that has a fault; 0 if it has none yet."""
+        """Map each of these services that has a fault to its incident, or to 0 if it has no incident yet."""
 
     def assign(self, services: Sequence[str], incident: int) -> None: ...
 
 
 class Incidents(Protocol):
     def put(self, incident: Incident) -> Incident:
-        """Insert one with seq 0, or else replace it."""
+        """Insert the incident if its seq is 0, or else replace the stored incident."""
 
     def get(self, seq: int) -> Incident:
-        """Raises NotFound."""
+        """Return the incident, or raise NotFound."""
 
     def open(self) -> Sequence[Incident]:
-        """Oldest first."""
+        """Return the open incidents, oldest first."""
 
     def list(self, page: Page) -> Sequence[Incident]:
-        """Newest first: `state` is open or resolved, and `target` filters by root cause."""
+        """Return a page of incidents, newest first. `state` is open or resolved; `target` is a root cause."""
 
     def covering(self, services: Sequence[str]) -> Collection[str]:
-        """Those of the services that an incident reports on, or is about to."""
+        """Return the services among these that an incident reports on, or is about to report on."""
 
     def prune(self, before: Micros, *, keep: int) -> int:
         """Delete resolved incidents that opened before `before` or are not among the newest `keep`."""

@@ -108,7 +108,7 @@ class Intents(Protocol):
         """Return the latest row of each service that has one, in one query."""
 
     def get(self, seq: int) -> IntentRow:
-        """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
+        """Return the intent revision, or raise NotFound. A write transaction on PostgreSQL locks the row."""
 
     def by_intent_id(self, intent_id: str) -> IntentRow | None: ...
 
@@ -122,7 +122,10 @@ class Intents(Protocol):
     def move(
         self, row: IntentRow, to: IntentState, *, note: str = "", convergence: Convergence | None = None
     ) -> IntentRow:
-        """Compare-and-swap on (intent id, revision, state of `row`) at `tx.now()`; raises IllegalMove."""
+        """Change an intent's state at `tx.now()`, or raise IllegalMove.
+
+        This is a compare-and-swap on the intent id, revision and state of `row`.
+        """
 
     def link(self, row: IntentRow, *, approval_seq: int | None = None, action_seq: int | None = None) -> IntentRow:
         """Link an approval or action without changing state. Raises IllegalMove if `row` is stale."""
@@ -131,4 +134,4 @@ class Intents(Protocol):
         """Update convergence data without changing state. Raises IllegalMove if `row` is stale."""
 
     def list(self, page: Page) -> Sequence[IntentRow]:
-        """`target` filters by service, `state` by state, `kind` by operation."""
+        """Return a page of intents. `target` filters by service, `state` by state, `kind` by operation."""

@@ -39,9 +39,9 @@ class Ledger(Protocol):
         """Seals with `after` < last ≤ `upto`, in order."""
 
     def tail(self, sealed_to: int, after: int, limit: int) -> Sequence[LedgerItem]:
-        """Entries that were not sealed when `sealed_to` was the last sealed position, with `entry` > `after`.
+        """Return the entries with `entry` > `after` that were unsealed when seals ended at `sealed_to`.
 
-        The position of one that a seal covers by now is left out.
+        An entry that a seal covers by now is returned without its position.
         """
 
     def kinds(self) -> Sequence[str]:
@@ -73,7 +73,7 @@ class Texts(Protocol):
     def get(self, digest: str) -> KeptText | None: ...
 
     def after(self, digest: str, limit: int) -> Sequence[KeptText]:
-        """Texts with a higher digest, in that order."""
+        """Return up to `limit` texts whose digest sorts after `digest`, in digest order."""
 
 
 class Checkpoint(Record):
@@ -89,7 +89,10 @@ class CheckpointLog(Protocol):
     """Log of signed seals, kept outside the store."""
 
     def write(self, seal: Seal, at: Micros) -> Checkpoint:
-        """Sign and append.  Raises StoreUnavailable if that cannot be made durable, Misconfigured for a bad key."""
+        """Sign a checkpoint for the seal and append it to the log.
+
+        Raise StoreUnavailable if the checkpoint cannot be made durable, or Misconfigured for a bad key.
+        """
 
     def newest(self) -> Checkpoint | None:
         """Return the latest checkpoint."""

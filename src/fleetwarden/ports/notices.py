@@ -100,10 +100,10 @@ class Deliveries(Protocol):
         """Count messages by target and state."""
 
     def list(self, page: Page) -> Sequence[Delivery]:
-        """Newest first: `target` filters by target, `state` by state, `kind` by kind."""
+        """Return a page of deliveries, newest first, filtered by `target`, `state` and `kind`."""
 
     def get(self, seq: int) -> Delivery:
-        """Raises NotFound."""
+        """Return the delivery, or raise NotFound."""
 
     def prune(self, before: Micros, *, limit: int = 500) -> int:
         """Delete messages that finished before `before` and return the count. An open alert's last one stays."""
@@ -122,7 +122,7 @@ class BlockedRow(Record):
 
 class BlockedServices(Protocol):
     def put(self, row: BlockedRow) -> None:
-        """Write that service's row."""
+        """Insert or replace the row of a blocked service."""
 
     def forget(self, services: Sequence[str]) -> None:
         """Delete these services' rows, if any."""

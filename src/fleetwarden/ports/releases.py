@@ -9,13 +9,13 @@ from fleetwarden.domain.releases.history import History
 
 class ReleaseHistories(Protocol):
     def of(self, service: str) -> History:
-        """It is empty for a service without a release."""
+        """Return the service's release history, which is empty if it has no release."""
 
     def these(self, services: Sequence[str] | None) -> Mapping[str, History]:
-        """By service, for those that have one. None stands for all services."""
+        """Return the stored histories of these services, by service. None selects all services."""
 
     def open(self, services: Sequence[str] | None = None) -> Mapping[str, History]:
-        """By service, those with a release that may still move on."""
+        """Return the histories with a release that may still change phase, by service."""
 
     def change(self, service: str, event: Callable[[History], History]) -> History:
         """Store the result of a pure function, which may be called twice. Changes of one service are serialised."""

@@ -21,13 +21,13 @@ class Retention(Protocol):
         """Record that everything up to `seal` is archived, and delete the seals before it."""
 
     def tables(self) -> Sequence[str]:
-        """The tables with expiring rows. Each comes before those that it refers to."""
+        """Return the tables with expiring rows, each before the tables that it refers to."""
 
     def expired(self, table: str, before: Micros, *, after: int, limit: int) -> Sequence[int]:
         """The ids above `after` of rows that ended before `before` and are no longer needed, in order."""
 
     def delete(self, table: str, before: Micros, ids: Sequence[int]) -> int:
-        """Delete those of the rows that are still expired, with their dependent rows, and return their number."""
+        """Delete these rows, with their dependent rows, if they are still expired; return their number."""
 
     def sweep(self, before: Micros, *, limit: int) -> int:
         """Delete up to `limit` each of stale pushed samples and replaced registry texts, and return their number.

@@ -36,7 +36,7 @@ class SingleSignalProvider(Protocol):
     trusted_in_process: bool
 
     def signal_value(self, pair: Pair, at: Micros) -> Reading:
-        """Read one pair; see ScalingSignalProvider for `at`. Raises Retryable if it is unavailable."""
+        """Read one signal of one service, or raise Retryable. See ScalingSignalProvider for `at`."""
 
 
 type SignalProvider = ScalingSignalProvider | SingleSignalProvider  # accepted from a deployment

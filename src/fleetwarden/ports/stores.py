@@ -82,16 +82,16 @@ class Decisions(Protocol):
         """Set a link that is not set yet."""
 
     def get(self, seq: int) -> ActionDecision:
-        """Raises NotFound."""
+        """Return the decision, or raise NotFound."""
 
     def by_key(self, key: str) -> ActionDecision | None:
         """The first decision on the request with this idempotency key."""
 
     def by_keys(self, keys: Sequence[str]) -> Mapping[str, ActionDecision]:
-        """`by_key` of many keys in one query; one without a decision is left out."""
+        """Batch form of `by_key`, in one query. Keys without a decision are left out."""
 
     def latest(self, kind: str, target: str, source: str | None = None) -> ActionDecision | None:
-        """The newest decision on kind+target (of that source)."""
+        """Return the newest decision on this kind and target, from `source` if that is given."""
 
     def latest_by_target(self, targets: Sequence[str]) -> Mapping[str, ActionDecision]:
         """The newest decision of each of these targets that has one."""
@@ -109,7 +109,7 @@ class Decisions(Protocol):
     def uses_of_each(
         self, kind: str, targets: Sequence[str], since: Micros, *, dry_run: bool, limit: int
     ) -> Mapping[str, Sequence[Use]]:
-        """`uses` of many targets in one query; one without any is left out."""
+        """Batch form of `uses`, in one query. Targets without a use are left out."""
 
     def targets(self, kind: str, since: Micros, *, dry_run: bool, accounts: Accounts = SHARED) -> Sequence[Use]:
         """The newest use of each distinct target of that kind after `since` (exclusive)."""
@@ -121,7 +121,7 @@ class Decisions(Protocol):
         """The denials of a caller with its own budgets after `since` (exclusive), newest first."""
 
     def most_used(self, kind: str, since: Micros, *, limit: int) -> Sequence[str]:
-        """The targets with the most real uses of the shared budgets, the newest first among equals."""
+        """Return the targets with the most real uses of the shared budgets; ties go to the newest use."""
 
     def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
         """Return a cheap upper bound on the length of `targets`."""
@@ -151,16 +151,16 @@ class Executions(Protocol):
     """The ledger of executions, derived from outbox records."""
 
     def append(self, draft: ExecutionDraft) -> ActionExecution:
-        """One row per (action, state): the same pair again returns the row that is there."""
+        """Record an execution, or return the existing row for the same action and state."""
 
     def rebuild(self, targets: Iterable[str], since: Micros) -> int:
         """Rebuild missing rows from these targets' outbox records that ended after `since`. Return the count."""
 
     def of_action(self, action_seq: int) -> Sequence[ActionExecution]:
-        """Oldest first; empty if there is none."""
+        """Return the action's executions, oldest first."""
 
     def latest_of_target(self, target: str) -> ActionExecution | None:
-        """The newest by `at` (not by row order) that is not recovery_pending."""
+        """Return the target's newest execution by `at` (not by row order) that is not recovery_pending."""
 
     def latest_by_target(self, targets: Sequence[str]) -> Mapping[str, ActionExecution]: ...
 
@@ -193,7 +193,7 @@ class Outbox(Protocol):
         """
 
     def get(self, seq: int) -> OutboxRecord:
-        """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
+        """Return the record, or raise NotFound. A write transaction on PostgreSQL locks the row."""
 
     def by_key(self, key: str) -> OutboxRecord | None: ...
 
@@ -203,7 +203,7 @@ class Outbox(Protocol):
     def open_of(self, target: str) -> OutboxRecord | None: ...
 
     def open_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
-        """`open_of` of many targets in one query; one without an open record is left out."""
+        """Batch form of `open_of`, in one query. Targets without an open record are left out."""
 
     def in_state(self, *states: OutboxState) -> Sequence[OutboxRecord]:
         """All rows in these open states, oldest first."""
@@ -215,7 +215,7 @@ class Outbox(Protocol):
         """Prepared rows that are past their expiry, oldest first."""
 
     def last_called(self, target: str) -> OutboxRecord | None:
-        """The target's row with the newest commit 1."""
+        """Return the target's most recently started record, by the time of its commit 1."""
 
     def start(
         self,
@@ -227,7 +227,10 @@ class Outbox(Protocol):
         negatives_by_person: bool,
         request: ActionRequest,
     ) -> OutboxRecord:
-        """Commit 1's compare-and-swap `prepared → running` at `tx.now()`; raises IllegalMove if it is not prepared."""
+        """Move a record from prepared to running at `tx.now()`: the compare-and-swap of commit 1.
+
+        Raise IllegalMove if the record is not prepared.
+        """
 
     def finish(
         self,
@@ -242,7 +245,7 @@ class Outbox(Protocol):
         """Compare-and-swap to a terminal state or to recovery_pending at `tx.now()`; raises IllegalMove."""
 
     def abandon(self, seq: int, note: str) -> OutboxRecord:
-        """`prepared → abandoned`; its budget slot is free again.  Raises IllegalMove."""
+        """Abandon a prepared record and free its budget slot, or raise IllegalMove."""
 
     def list(self, page: Page) -> Sequence[OutboxRecord]: ...
 
@@ -250,7 +253,7 @@ class Outbox(Protocol):
         """Lock and read these rows in ascending order, in one query. `get` then needs none until a row changes."""
 
     def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
-        """`last_called` of many targets in one query; one that was never called is left out."""
+        """Batch form of `last_called`, in one query. Targets that were never called are left out."""
 
     def unfence(self, seq: int, note: str) -> OutboxRecord:
         """Move a running record whose call did not begin back to `prepared`. Raises IllegalMove."""
@@ -288,13 +291,13 @@ class Approvals(Protocol):
         """Write a pending row.  Raises Conflict if one is pending for the kind+target."""
 
     def get(self, seq: int) -> ActionApproval:
-        """Raises NotFound.  In a write transaction on PostgreSQL the row is locked."""
+        """Return the approval, or raise NotFound. A write transaction on PostgreSQL locks the row."""
 
     def open_of(self, target: str, kind: str | None = None) -> Sequence[ActionApproval]:
         """Return pending and granted approvals, oldest first."""
 
     def open_of_each(self, targets: Sequence[str]) -> Mapping[str, Sequence[ActionApproval]]:
-        """`open_of` of many targets in one query; one without an open approval is left out."""
+        """Batch form of `open_of`, in one query. Targets without an open approval are left out."""
 
     def rejected(self, targets: Sequence[str], since: Micros) -> Sequence[ActionApproval]:
         """Return these targets' approvals rejected at or after `since`, oldest first."""
@@ -323,7 +326,7 @@ class Approvals(Protocol):
         note: str = "",
         superseded_by: int | None = None,
     ) -> ActionApproval:
-        """Compare-and-swap at `tx.now()`; raises IllegalMove."""
+        """Change an approval's state by compare-and-swap at `tx.now()`, or raise IllegalMove."""
 
     def list(self, page: Page) -> Sequence[ActionApproval]: ...
 
@@ -438,7 +441,7 @@ class Leases(Protocol):
         """Acquire a free or expired lease with token + 1, or extend (never shorten) our own. None if it is taken."""
 
     def renew(self, cadence: str, holder: str, ttl_us: Micros) -> int:
-        """Extend the holder's leases of a cadence, also expired ones that nobody took, and return their number."""
+        """Extend the holder's leases of a cadence, including expired ones that nobody took; return how many."""
 
     def release(self, fence: LeaseFence) -> None:
         """Release the lease if we still hold it."""
@@ -462,7 +465,10 @@ class Leases(Protocol):
 
 
 class Freeze(Record):
-    """`scope` is all, group, kind or service, and `value` names which one ("" for all)."""
+    """A stored freeze, which blocks actions within its scope.
+
+    `scope` is all, group, kind or service, and `value` names the group, kind or service ("" for all).
+    """
 
     seq: int
     scope: str = "all"
@@ -482,7 +488,7 @@ class Freezes(Protocol):
     ) -> Freeze: ...
 
     def lift(self, seq: int, by: str) -> Freeze:
-        """Raises Conflict if it was lifted already."""
+        """Lift a freeze. Raise NotFound, or Conflict if it was already lifted."""
 
     def active(self) -> Sequence[Freeze]:
         """Return freezes that are neither lifted nor expired, oldest first."""
@@ -510,10 +516,10 @@ class PolicyOverrides(Protocol):
     def put(self, override_id: str, rule: Mapping[str, JsonValue], *, active: bool, by: str) -> StoredOverride: ...
 
     def delete(self, override_id: str) -> None:
-        """Raises NotFound."""
+        """Delete a policy override, or raise NotFound."""
 
     def all(self) -> Sequence[StoredOverride]:
-        """Ordered by id, inactive ones included."""
+        """Return all policy overrides, including inactive ones, ordered by id."""
 
 
 class StoredToken(Record):
@@ -541,13 +547,13 @@ class Tokens(Protocol):
         expires_at: Micros | None = None,
         teams: tuple[str, ...] = (),
     ) -> StoredToken:
-        """Raises Conflict if a live token has that name."""
+        """Store a new token. Raise Conflict if a live token has that name."""
 
     def by_digest(self, secret_digest: str) -> StoredToken | None:
         """Return the matching token unless it is revoked or expired."""
 
     def revoke(self, name: str) -> StoredToken:
-        """Raises NotFound."""
+        """Revoke the named token, or raise NotFound."""
 
     def retire(self, name: str, *, as_name: str, until: Micros) -> StoredToken:
         """Rename a live token and set its expiry, never extending it. Raises NotFound."""
@@ -602,7 +608,7 @@ class Journal(Protocol):
         """
 
     def list(self, page: Page) -> Sequence[JournalEntry]:
-        """`kind` filters by topic, `target` by subject."""
+        """Return a page of journal entries. `kind` filters by topic, `target` by subject."""
 
     def after(self, mark: FeedMark, *, topic: str, limit: int) -> Sequence[JournalEntry]:
         """Return the topic's entries after `mark`, in cursor order.
@@ -692,7 +698,10 @@ class Tx(Protocol):
         """
 
     def lock_admission(self, *, exclusive: bool) -> None:
-        """The fleet's one admission lock, until the end of the transaction (a no-op on SQLite).  Take it first."""
+        """Take the fleet-wide admission lock until the transaction ends (a no-op on SQLite).
+
+        Take this lock before any other.
+        """
 
     def limit_lock_waits(self, timeout_s: float) -> None:
         """Raise StoreUnavailable if a later statement waits longer than this for a lock (a no-op on SQLite)."""

@@ -33,7 +33,7 @@ class Advice(str):
 
     @property
     def service(self) -> str:
-        """Advice about one service begins with its name and a colon."""
+        """The service that the advice is about: such advice begins with the service's name and a colon."""
         return self.partition(": ")[0]
 
 
@@ -229,7 +229,7 @@ class SnapshotKeeper(Protocol):
     def keeps_snapshots(self, service: Service, /) -> bool: ...
 
     def snapshots(self, service: Service, /) -> Sequence[Snapshot]:
-        """The latest first."""
+        """Return the service's snapshots, newest first."""
 
     def remove_snapshot(self, service: Service, snapshot: Snapshot, /) -> None: ...
 

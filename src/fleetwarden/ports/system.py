@@ -28,7 +28,7 @@ class Clock(Protocol):
     """
 
     def now(self) -> Micros:
-        """Microseconds since the epoch by this machine's clock.  No rule reads it: rules read `tx.now()`."""
+        """Return this machine's time in microseconds since the epoch. Rules use `tx.now()` instead."""
 
     def monotonic(self) -> float:
         """Seconds since some fixed moment of this process."""
@@ -44,7 +44,7 @@ class IdSource(Protocol):
         """Return 16 practically unique hex digits, for idempotency keys and plane names."""
 
     def fraction(self) -> float:
-        """A number in [0, 1), for jitter.  Never for anything that a rule reads."""
+        """Return a number in [0, 1) for jitter. Never use it for anything that a rule reads."""
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,4 +65,4 @@ class Notifier(Protocol):
     name: str
 
     def notify(self, notice: Notice) -> bool:
-        """Deliver; returns whether it was delivered."""
+        """Deliver the notice, and return whether that succeeded."""

@@ -27,7 +27,10 @@ class ImageRegistry(Protocol):
     """Thread-safe. Every call ends within a bound, downloads no layer, and may raise RegistryError."""
 
     def tags(self, repository: Reference) -> Sequence[str]:
-        """Its version tags. If a long listing fails or takes too long, the next call goes on from there."""
+        """Return the repository's version tags.
+
+        If a long listing fails or takes too long, the next call resumes where it stopped.
+        """
 
     def digest(self, repository: Reference, tag: str) -> str:
         """The digest that the tag names now."""
@@ -54,7 +57,7 @@ class UpdateRecords(Protocol):
     def put_repository(self, repository: Repository) -> None: ...
 
     def all(self) -> Mapping[str, Update]:
-        """By service."""
+        """Return the update state of every service, by service name."""
 
     def get(self, service: str) -> Update | None: ...
 

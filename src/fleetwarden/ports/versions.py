@@ -36,7 +36,7 @@ class VersionHistory(Protocol):
         """Append one row per action at `tx.now()`.  Repeating an action returns its existing row."""
 
     def of_service(self, service: str, limit: int) -> Sequence[RanVersion]:
-        """Newest first."""
+        """Return up to `limit` versions that the service has run, newest first."""
 
     def latest(self, services: Sequence[str] | None = None) -> Mapping[str, RanVersion]:
         """Return each service's latest row, optionally limited to `services`."""

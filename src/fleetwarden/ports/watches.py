@@ -47,7 +47,7 @@ class Watches(Protocol):
         """Add a running watch, `started` and `settled` at `tx.now()`.  Raises Conflict while one runs."""
 
     def get(self, seq: int) -> DeployWatch:
-        """Raises NotFound."""
+        """Return the watch, or raise NotFound."""
 
     def of_action(self, action_seq: int) -> DeployWatch | None: ...
 
@@ -76,7 +76,7 @@ class Watches(Protocol):
         """Reset an ineffective follow-up to pending. Raises Conflict if the watch has not failed."""
 
     def list(self, page: Page) -> Sequence[DeployWatch]:
-        """`state` filters by status, `target` by service."""
+        """Return a page of watches. `state` filters by status, `target` by service."""
 
     def count(self, status: WatchStatus) -> int: ...
 
@@ -98,12 +98,12 @@ class Quarantines(Protocol):
         """Return active quarantines, oldest first, optionally limited to `services`."""
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:
-        """Newest first, cleared ones included."""
+        """Return the service's quarantines, newest first, including cleared ones."""
 
     def cleared_last(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
         """Return the last cleared quarantine per service and version, optionally limited to `services`."""
 
     def clear(self, seq: int, *, by: str, note: str) -> Quarantine:
-        """Raises Conflict if it was cleared already, NotFound."""
+        """Clear a quarantine. Raise NotFound, or Conflict if it was already cleared."""
 
     def list(self, page: Page) -> Sequence[Quarantine]: ...

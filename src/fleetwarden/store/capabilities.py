@@ -66,7 +66,7 @@ def _rehearse(tx: Tx) -> None:
     ]
     if missing:
         raise Misconfigured(f"the store's transactions lack {', '.join(missing)}", hint=_HINT)
-    decision = _decide(tx)
+    decision = _append_test_decision(tx)
     first = _prepare(tx, decision, _NAME)
     try:
         _prepare(tx, decision, f"{_NAME}-2")
@@ -74,9 +74,9 @@ def _rehearse(tx: Tx) -> None:
         pass
     else:
         raise Misconfigured("the store lets two records of one target be open", hint=_HINT)
-    _start(tx, first)
+    _start_test_action(tx, first)
     try:
-        _start(tx, first)
+        _start_test_action(tx, first)
     except IllegalMove:
         raise _RolledBack from None
     raise Misconfigured("the store lets an action be fenced twice: it has no compare-and-swap", hint=_HINT)
@@ -86,7 +86,7 @@ def _request(key: str) -> ActionRequest:
     return ActionRequest(kind="noop", target=_NAME, source="plane", requested_by="plane", key=key, dry_run=True)
 
 
-def _decide(tx: Tx) -> int:
+def _append_test_decision(tx: Tx) -> int:
     return tx.decisions.append(
         DecisionDraft(
             request=_request(_NAME),
@@ -106,7 +106,7 @@ def _prepare(tx: Tx, decision_seq: int, key: str) -> OutboxRecord:
     )
 
 
-def _start(tx: Tx, record: OutboxRecord) -> None:
+def _start_test_action(tx: Tx, record: OutboxRecord) -> None:
     tx.outbox.start(
         record.seq,
         fence=LeaseFence(cadence=_NAME, shard="", holder=_NAME, token=1),

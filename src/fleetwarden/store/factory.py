@@ -41,7 +41,7 @@ def open_store(
         _refuse_if_elsewhere(store)
         require_capabilities(store)
         if path is not None:
-            _take_from_the_dead(store)
+            _void_dead_owners_leases(store)
     except BaseException:
         store.close()
         raise
@@ -63,7 +63,7 @@ def _refuse_if_elsewhere(store: SqliteStore | PostgresqlStore) -> None:
         )
 
 
-def _take_from_the_dead(store: SqliteStore | PostgresqlStore) -> None:
+def _void_dead_owners_leases(store: SqliteStore | PostgresqlStore) -> None:
     """Void the previous owner's leases instead of waiting for them to expire.
 
     Holding the file lock proves that the owner is gone. Recovery settles its unfinished actions as usual.

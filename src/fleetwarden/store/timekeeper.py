@@ -75,9 +75,10 @@ class Timekeeper(ABC):
         return at + offset_at(self.steps, at) if self.steps else at
 
     def from_wall(self, wall: Micros) -> Micros:
-        """Of the times that a step back has repeated, choose the latest that is not in the future.
+        """Convert a wall clock time to store time.
 
-        An earlier one is pinned, so that a container's start does not move when the clock reaches that time again.
+        Of the times that a step back has repeated, choose the latest that is not in the future. An earlier time is
+        pinned, so that a container's start does not move when the clock reaches that time again.
         """
         now = self.now()
         if not self.steps:
@@ -106,7 +107,7 @@ class Timekeeper(ABC):
             self._pins, self._stored_pins = pins | self._pins, len(pins)
 
     def unsaved(self) -> dict[str, str]:
-        """Return those of `FACTS` that have changed. Pass them to `saved` after their commit."""
+        """Return the `FACTS` that have changed since they were stored. Pass them to `saved` after the commit."""
         with self._mutex:
             changed: dict[str, object] = {}
             if self.steps != self._stored_steps:
@@ -120,6 +121,7 @@ class Timekeeper(ABC):
             return {name: msgspec.json.encode(value).decode() for name, value in changed.items()}
 
     def saved(self, facts: Mapping[str, str]) -> None:
+        """Note that these facts from `unsaved` are now committed."""
         with self._mutex:
             if STEPS in facts:
                 self._stored_steps = _steps_in(facts[STEPS])

@@ -160,7 +160,10 @@ class Nesting:
         self._here = threading.local()
 
     def refuse(self) -> None:
-        """Raises Refused inside a transaction: the two would wait for each other, or see different states."""
+        """Raise Refused if this thread is already inside a transaction.
+
+        Two nested transactions would wait for each other, or see different states.
+        """
         if getattr(self._here, "inside", False):
             raise Refused(
                 "a transaction inside a transaction",

@@ -84,8 +84,8 @@ def _named(route: APIRoute) -> str:
     return route.name
 
 
-def _answer_to_unrouted(request: Request, error: Exception) -> Response:
-    """A person's browser gets a page, and any other client a problem document."""
+def _respond_to_unrouted(request: Request, error: Exception) -> Response:
+    """Respond to an unrouted request: with a page for a browser, and a problem document for other clients."""
     is_browser = request.method == "GET" and "text/html" in request.headers.get("accept", "")
     if is_browser and not request.scope["path"].startswith("/api/"):
         return pages.answer_to_unknown_address(request)
@@ -125,7 +125,7 @@ def create_app(
     for console in (routes, pages, live, assets, sso):
         app.include_router(console.router)
     app.add_exception_handler(FleetError, answer_to_error)
-    app.add_exception_handler(HTTPException, _answer_to_unrouted)
+    app.add_exception_handler(HTTPException, _respond_to_unrouted)
     app.add_exception_handler(RequestValidationError, answer_to_invalid_parameter)
     app.add_middleware(events.EventsFirst, at=f"{PREFIX}/events")
     if root := root_of(served):

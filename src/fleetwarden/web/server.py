@@ -62,7 +62,7 @@ def bind(host: str, port: int, beyond: Beyond = Beyond()) -> socket.socket:  # n
         listening.listen(BACKLOG)
     except OSError as error:
         listening.close()
-        raise _refused(address, port, error) from error
+        raise _bind_error(address, port, error) from error
     return listening
 
 
@@ -82,7 +82,7 @@ def _address(host: str, beyond: Beyond) -> str:
     return str(address)
 
 
-def _refused(address: str, port: int, error: OSError) -> Misconfigured:
+def _bind_error(address: str, port: int, error: OSError) -> Misconfigured:
     if error.errno == errno.EADDRINUSE:
         return Misconfigured(
             f"port {port} on {address} is in use already",
@@ -124,11 +124,11 @@ def serve(
     """
     listening, ends = bind(host, port, beyond), ends or threading.Event()
     with contextlib.closing(listening):
-        app = _application(plane, ends, beyond, on_demand=on_demand)
+        app = _build_asgi_app(plane, ends, beyond, on_demand=on_demand)
         _Server(app, listening, on_ready, on_shutdown, ends, beyond).run(sockets=[listening])
 
 
-def _application(plane: ServedPlane, ends: threading.Event, beyond: Beyond, *, on_demand: bool) -> ASGIApp:
+def _build_asgi_app(plane: ServedPlane, ends: threading.Event, beyond: Beyond, *, on_demand: bool) -> ASGIApp:
     def load() -> ASGIApp:
         return create_app(plane, on_shutdown=ends.set)
 

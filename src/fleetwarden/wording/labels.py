@@ -124,7 +124,7 @@ def impact_in(evidence: Mapping[str, Any] | None) -> str:
 
 
 def state_of(service: Mapping[str, Any]) -> str:
-    """A service's status, or `stopped` if no replica is observed alive, and someone means it to be so."""
+    """Return a service's status, or `stopped` if no replica is alive and the stop is intentional."""
     observed = service.get("observed") or {}
     idle = service["status"] != "unknown" and observed.get("existing") == 0
     meant = service["desired"]["state"] == "stopped" or observed.get("presence") == "stopped_by_other"
@@ -158,7 +158,7 @@ def acting_on(status: Mapping[str, Any]) -> str:
 
 
 def scaling_mode(controller_mode: str) -> str:
-    """`fixed`, `auto`, or the mode that names another controller."""
+    """Return a controller mode's label: `fixed`, `auto`, or the name of another controller."""
     return {"static": "fixed", "native": "auto"}.get(controller_mode, controller_mode)
 
 
@@ -181,7 +181,7 @@ def work_kind(kind: object) -> str:
 
 
 def counted(number: int, noun: str, plural: str = "") -> str:
-    """`1 service`, `3 services`."""
+    """Format a count with its noun, as in `1 service` or `3 services`."""
     return f"{number} {noun if number == 1 else plural or noun + 's'}"
 
 
@@ -200,7 +200,10 @@ def amount(value: float) -> str:
 
 
 def quorums(approval: Mapping[str, Any], describe: Callable[[int, str], str]) -> str:
-    """The votes that an approval needs and has. `describe` gets a quorum's count and its teams, or ""."""
+    """Describe the votes that an approval needs and has. `describe` gets a quorum's count and teams.
+
+    The teams are "" if the quorum names no team.
+    """
     parts = (approval["needed"], *approval["needed"].get("also", ()))
     voters = [set(vote.get("teams", ())) for vote in approval.get("votes") or () if vote["decision"] == "approved"]
     texts = []
@@ -212,7 +215,7 @@ def quorums(approval: Mapping[str, Any], describe: Callable[[int, str], str]) ->
 
 
 def requester(item: Mapping[str, Any]) -> str:
-    """Who made a request, with the token where its name says more than the person's, or with a CI job's run."""
+    """Name who made a request, adding the CI run, or the token if its name differs from the person's."""
     person, token = str(item.get("requested_by") or item.get("source") or ""), item.get("token")
     if run := item.get("run"):
         words = [f"{word} {run[key]}" for word, key in (("run", "id"), ("started by", "actor")) if key in run]

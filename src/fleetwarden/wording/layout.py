@@ -154,7 +154,7 @@ def _without_output(delivery: Delivery) -> Delivery:
 
 
 def _key(delivery: Delivery) -> str:
-    """The key by which a pager deduplicates. Repeats of an error share one, and retries of any message do."""
+    """Return the key by which a pager deduplicates: the same for repeats of an error and for retries."""
     if delivery.key:
         return delivery.key
     if delivery.severity in (CRITICAL, "error"):

@@ -37,7 +37,10 @@ def markdown(incident: Mapping[str, Any]) -> str:
 
 
 def outcome_facts(incident: Mapping[str, Any]) -> dict[str, str]:
-    """The lines about the failed release behind an incident, by their terms. None while the title still says it all."""
+    """Return the facts about the failed release behind an incident, by term.
+
+    The result is empty while the incident is open, since its title then says it all.
+    """
     outcome = incident.get("outcome") if incident["state"] != "open" else None
     return {term.capitalize(): text for term, text in outcome["facts"].items()} if outcome else {}
 

@@ -40,12 +40,12 @@ def treatment_of(place: Mapping[str, Any]) -> str:
 
 
 def time_of(snapshot: Mapping[str, Any]) -> str:
-    """To the second."""
+    """Return the snapshot's time, to the second."""
     return f"{snapshot['at'][:19]}Z"
 
 
 def size_of(snapshot: Mapping[str, Any]) -> str:
-    """A snapshot that has not been measured has no size."""
+    """Return the snapshot's size as text, or "unknown" if it has not been measured."""
     if (size := snapshot.get("size_bytes")) is None:
         return "unknown"
     return in_units(size)

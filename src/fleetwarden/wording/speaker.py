@@ -67,7 +67,7 @@ class Speaker:
         """Fill in a template. A missing argument counts as empty, so that a stored reason can always be read."""
 
         def field(found: re.Match[str]) -> str:
-            return self._value(args.get(found[1]), found[2])
+            return self._format_value(args.get(found[1]), found[2])
 
         parts = []
         for optional, fixed in _PART.findall(template):
@@ -75,7 +75,7 @@ class Speaker:
                 parts.append(FIELD.sub(field, optional or fixed))
         return "".join(parts)
 
-    def _value(self, value: Any, form: str | None) -> str:
+    def _format_value(self, value: Any, form: str | None) -> str:
         if value is None or value == "":
             return ""
         if isinstance(value, Reason) and value.code == Untyped.QUOTE:
@@ -83,7 +83,7 @@ class Speaker:
         if isinstance(value, Reason):
             return self.whole(value)
         if isinstance(value, tuple | list):
-            items = [self._value(each, None) for each in value]
+            items = [self._format_value(each, None) for each in value]
             if form == "sentences":
                 return " ".join(sentence(capitalised(each)) for each in dict.fromkeys(items) if each)
             return listed(items) if form == "list" else prose(*items)

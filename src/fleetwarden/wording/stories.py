@@ -351,7 +351,7 @@ def report(lines: Sequence[ReportLine], speaker: Speaker) -> Text:
     title = ", ".join(f"{count} {words.get(topic, topic)}" for topic, count in counts.items())
     # A target cuts a long report at its end, so the lines that wait for a person go first.
     ordered.sort(key=lambda line: line.topic not in (Topic.AVAILABLE, Topic.HELD))
-    details, ordered = _held_alike(ordered)
+    details, ordered = _group_held_updates(ordered)
     shown = ordered[:REPORT_LINES_MAX]
     details += [f"{clipped(speaker.more(line.reason), LINE_MAX)} {line.link}".rstrip() for line in shown]
     if len(ordered) > REPORT_LINES_MAX:
@@ -359,8 +359,8 @@ def report(lines: Sequence[ReportLine], speaker: Speaker) -> Text:
     return Text(title=speaker.text(news[0].reason) if len(news) == 1 else title, details=tuple(details))
 
 
-def _held_alike(lines: Sequence[ReportLine]) -> tuple[list[str], list[ReportLine]]:
-    """Return one text for each reason that holds many updates, such as a freeze, and the other lines."""
+def _group_held_updates(lines: Sequence[ReportLine]) -> tuple[list[str], list[ReportLine]]:
+    """Return one text for each reason that blocks many updates, such as a freeze, and the other lines."""
     by_reason = defaultdict[object, list[ReportLine]](list)
     for line in lines:
         if line.reason.code == Line.LINE_HELD:

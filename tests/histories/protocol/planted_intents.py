@@ -284,13 +284,13 @@ class PausedIsScaled(OnLoad):
 
     def weaken(self, history: History) -> None:
         self.history = history
-        needed = planner._scale_still_needed
+        needed = planner._why_scale_is_needless
 
         def heedless(request: Any, service: Any, observed: Any) -> str | None:
             block = service.scaling and msgspec.structs.replace(service.scaling, paused=False)
             return needed(request, msgspec.structs.replace(service, scaling=block), observed)
 
-        self.replace(planner, "_scale_still_needed", heedless)
+        self.replace(planner, "_why_scale_is_needless", heedless)
         self.replace(preconditions, "closed", ignore)
 
     def before(self, name: str, store: SimStore) -> None:

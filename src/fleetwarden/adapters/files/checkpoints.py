@@ -49,7 +49,7 @@ class CheckpointFile:
 
     def newest(self) -> Checkpoint | None:
         if not self._looked:
-            self._newest, self._looked = self._last(), True
+            self._newest, self._looked = self._read_last_checkpoint(), True
         return self._newest
 
     def all(self) -> Sequence[Checkpoint]:
@@ -77,7 +77,7 @@ class CheckpointFile:
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise StoreUnavailable(f"{self.file} contains a line that is not a checkpoint: {error}") from error
 
-    def _last(self) -> Checkpoint | None:
+    def _read_last_checkpoint(self) -> Checkpoint | None:
         try:
             with self.file.open("rb") as opened:
                 opened.seek(max(0, os.fstat(opened.fileno()).st_size - LINE_BYTES_MAX))
@@ -108,7 +108,7 @@ class CheckpointFile:
             try:
                 created = os.open(self.key_file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
             except FileExistsError:
-                return self._kept_key()
+                return self._read_key_file()
             try:
                 fresh = os.urandom(KEY_BYTES).hex().encode()
                 os.write(created, fresh + b"\n")
@@ -119,7 +119,7 @@ class CheckpointFile:
             raise Misconfigured(f"{self.key_file} cannot be used: {error.strerror}") from error
         return fresh
 
-    def _kept_key(self) -> bytes:
+    def _read_key_file(self) -> bytes:
         if self.key_file.stat().st_mode & 0o077:
             raise Misconfigured(
                 f"{self.key_file} can be read by others: checkpoints signed with it prove nothing",

@@ -54,7 +54,10 @@ def find_yaml(path: Path) -> Path:
 
 
 class YamlPath:
-    """`find_yaml` for a watched file: if a `.yml` file disappears, the `.yaml` file that it hid does not take over."""
+    """The path of a watched YAML file, found as by `find_yaml`.
+
+    If a `.yml` file disappears, the `.yaml` file that it hid does not take over.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -93,7 +96,7 @@ class _NotAFileError(Exception):
 
 
 def _read_once(path: Path) -> bytes | None:
-    """The content, or None if the file was changed or replaced meanwhile."""
+    """Return the file's content, or None if the file was changed or replaced during the read."""
     if not stat.S_ISREG(path.stat().st_mode):
         raise _NotAFileError("is not a regular file")
     with path.open("rb") as file:

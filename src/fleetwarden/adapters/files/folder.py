@@ -116,7 +116,7 @@ class ConfigurationFolder:
             before = self._current
             seen = self._settled()
             if seen is not None:
-                self._current = self._reread(self._seen, seen, before)
+                self._current = self._reread_changed_files(self._seen, seen, before)
                 self._seen = msgspec.structs.replace(seen, env_files=())
             frozen_by = self.freeze_file()
             if frozen_by != self._current.freeze_file:
@@ -181,7 +181,7 @@ class ConfigurationFolder:
             self._current = self._snapshot(self._read_fleet(self._seen), self._seen, self._current)
 
     def _read_with_grace(self) -> _Seen:
-        """The files, with an override file that has only just disappeared still in place."""
+        """Read the files, keeping the last content of a missing override file for a grace period."""
         seen, previous = self._read_files(), self._seen.override
         if seen.override.exists or not previous.exists or self._override_chosen:
             self._missing_since = None
@@ -227,7 +227,7 @@ class ConfigurationFolder:
             policy=_if_still(before.policy, last.policy),
         )
 
-    def _reread(self, old: _Seen, new: _Seen, before: Configuration) -> Configuration:
+    def _reread_changed_files(self, old: _Seen, new: _Seen, before: Configuration) -> Configuration:
         fleet = before.fleet if old.fleet_fingerprint == new.fleet_fingerprint else self._read_fleet(new)
         if old.policy.fingerprint != new.policy.fingerprint:
             policy, problems = self._read_policy(new.policy)
@@ -246,9 +246,10 @@ class ConfigurationFolder:
         )
 
     def _read_fleet(self, seen: _Seen, *, stored: bool = False) -> Fleet:
-        """The fleet of both layers.  If either file is invalid as a whole, the last good fleet or an error state.
+        """Build the fleet from the registry and its override file.
 
-        The values of an env_file are not `stored` with the registry, so there an unreadable one rejects only its entry.
+        If either file is invalid as a whole, return the last good fleet or an error state. A `stored` registry lacks
+        the values of its env_files, so there an unreadable env_file rejects only its entry.
         """
         layered = seen.override.exists or self._override_chosen
         parts = [file.fingerprint for file in ((seen.registry, seen.override) if layered else (seen.registry,))]
@@ -303,7 +304,7 @@ class ConfigurationFolder:
         return self._good_policy, ()
 
     def _unread_files(self) -> tuple[Problem, ...]:
-        """Files of the folder that look as if they had an effect and have none."""
+        """Return a warning for each file in the folder that looks like configuration but is not read."""
         try:
             names = sorted(path.name for path in self._folder.iterdir())
         except OSError:
@@ -332,7 +333,7 @@ class ConfigurationFolder:
 
 
 def _source_text(kind: str, document: Document) -> SourceText:
-    """The text of a document that was understood, and is therefore UTF-8."""
+    """Return the source text of a document that has been parsed, and is therefore valid UTF-8."""
     body = (document.data or b"").decode()
     return SourceText(kind=kind, name=document.name, body=body, digest=document.fingerprint)
 

@@ -26,7 +26,10 @@ class LivenessLock:
 
     @contextlib.contextmanager
     def dead(self) -> Iterator[set[str]]:
-        """The planes that died without releasing their lock. Their files are deleted if the block succeeds."""
+        """Yield the planes that died without releasing their lock.
+
+        Their lock files are deleted if the `with` block succeeds.
+        """
         found = {path: holder for path in self._path.parent.glob("*.lock") if (holder := _dead_holder(path))}
         yield set(found.values())
         for path in found:

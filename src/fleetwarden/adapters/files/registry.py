@@ -40,8 +40,11 @@ class EnvFiles:
         self.documents: dict[str, Document] = {}
 
     def inline(self, registry: Node) -> Node:
-        """A file that cannot be read makes its entry invalid; `checked` reports it."""
-        return _rewrite(registry, ("services", "*", "*", "env_file"), self._variables)
+        """Return the registry with each `env_file` path expanded into the variables of that file.
+
+        A file that cannot be read makes its entry invalid; `checked` reports it.
+        """
+        return _rewrite(registry, ("services", "*", "*", "env_file"), self._expand_paths)
 
     def checked(self, fleet: Fleet) -> Fleet:
         """Fail the whole fleet if a file could not be read, so that the last good registry stays in force."""
@@ -50,15 +53,15 @@ class EnvFiles:
         others = (problem for problem in fleet.problems if UNREAD_ENV_FILE not in problem.reason)
         return failed_fleet([*self._problems, *others], fleet.digest)
 
-    def _variables(self, node: Node) -> Node:
+    def _expand_paths(self, node: Node) -> Node:
         paths = node.items() if node.is_list else (node,)
         try:
-            return _mapping((path, _mapping(self._read(path))) for path in paths)
+            return _mapping((path, _mapping(self._read_assignments(path))) for path in paths)
         except Misconfigured as error:
             self._problems += [problem for problem in error.problems if problem not in self._problems]
             return node
 
-    def _read(self, path: Node) -> Iterator[tuple[Node, Node]]:
+    def _read_assignments(self, path: Node) -> Iterator[tuple[Node, Node]]:
         name = path.text
         if not name or not name.isprintable():
             raise _unreadable(path, "expected a path or a list of paths")

@@ -27,7 +27,10 @@ log = structlog.get_logger(__name__)
 
 
 class ReloadingFile[T]:
-    """`empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist."""
+    """A configuration file that is reloaded when it changes, and keeps its last good content.
+
+    `empty` applies if the file is invalid from the start; `missing` (default: the same) if it does not exist.
+    """
 
     grace_s = 0.0  # how long the content of a file that has disappeared stays in force
     judges_edits = False  # whether a text is valid depends on the content in force
@@ -95,7 +98,10 @@ class ReloadingFile[T]:
             return changed
 
     def _read(self, document: Document) -> T:
-        """Raises Misconfigured. A file without a word is more likely a failed write than a change that was meant."""
+        """Parse the document, or return the default for a missing file. Raises Misconfigured.
+
+        A file that has become empty is rejected, because that is more likely a failed write than an intended change.
+        """
         if not document.exists:
             return self._missing
         if document.data is not None and not document.data.strip() and (self.text or "").strip():
@@ -120,7 +126,7 @@ class ReloadingFile[T]:
 
 
 class EventsFile(ReloadingFile[EventsDocument]):
-    """Without a valid events.yml no sender is known by name, and every sender needs a token."""
+    """The reloading events.yml. Without a valid file no sender is known by name, and each needs a token."""
 
     def __init__(self, folder: Path, *, log_problems: bool = True) -> None:
         def parse(file: Document) -> EventsDocument:
@@ -130,7 +136,7 @@ class EventsFile(ReloadingFile[EventsDocument]):
 
 
 class PlaybooksFile(ReloadingFile[tuple[PlaybookEntry, ...]]):
-    """Without a valid playbooks.yml only the built-in playbooks apply."""
+    """The reloading playbooks.yml. Without a valid file only the built-in playbooks apply."""
 
     grace_s = MISSING_GRACE_S
 
@@ -147,7 +153,7 @@ class NotifyFile(ReloadingFile[NotifyDocument]):
     def __init__(
         self, folder: Path, *, log_problems: bool = True, why_unusable: Callable[[Target], str] = lambda _: ""
     ) -> None:
-        """An edit is rejected if it gives a working target an address that cannot be used."""
+        """Watch notify.yml, and reject an edit that gives a working target an unusable address."""
 
         def parse(file: Document) -> NotifyDocument:
             document, before = read_notify_file(file.tree(), digest=file.fingerprint), self.current().targets
@@ -165,7 +171,10 @@ class NotifyFile(ReloadingFile[NotifyDocument]):
 
 
 class SignalsFile(ReloadingFile[SignalsDocument]):
-    """If signals.yml is invalid from the start, nothing scales.  `default_url`: the settings' Prometheus, or ""."""
+    """The reloading signals.yml. If the file is invalid from the start, nothing scales.
+
+    `default_url` is the Prometheus URL from the settings, or "".
+    """
 
     grace_s = MISSING_GRACE_S
 
@@ -179,6 +188,7 @@ class SignalsFile(ReloadingFile[SignalsDocument]):
 
     @property
     def stays(self) -> str:
+        """A message that says which signals remain in force when the file is rejected."""
         if self._from_file:
             return LAST_GOOD
         if self._current.sources:

@@ -77,7 +77,7 @@ _PLAIN_WORDS = (
 
 
 def decode(data: bytes, file: str) -> str:
-    """The text of a file, or Misconfigured: over 16 MiB, or bytes that are not UTF-8."""
+    """Decode a file's bytes as UTF-8. Raises Misconfigured if they are invalid or exceed 16 MiB."""
     if len(data) > FILE_BYTES_MAX:
         _refuse(file, 0, f"{len(data):,} bytes, the limit is {FILE_BYTES_MAX:,}")
     try:
@@ -167,12 +167,12 @@ class _Builder:
             MappingEndEvent: self._end_mapping,
             SequenceStartEvent: self._start_list,
             SequenceEndEvent: self._end_list,
-            AliasEvent: self._alias,
-            DocumentStartEvent: self._document,
+            AliasEvent: self._expand_alias,
+            DocumentStartEvent: self._start_document,
             DocumentEndEvent: lambda _: None,
             StreamStartEvent: lambda _: None,
         }
-        scalar = self._scalar
+        scalar = self._add_scalar
         event = next_event()
         while (kind := type(event)) is not StreamEndEvent:
             if kind is ScalarEvent:  # fast path: three of four events
@@ -182,7 +182,7 @@ class _Builder:
             event = next_event()
         return self.root if self.root is not None else Node((), self.file, 1, "", True)
 
-    def _scalar(self, event: Any) -> None:
+    def _add_scalar(self, event: Any) -> None:
         text = event.value
         if event.tag is not None:
             self._refuse_tag(event)
@@ -206,12 +206,12 @@ class _Builder:
             self.open[-1].merges.append(len(self.open[-1].children))
 
     def _start_mapping(self, event: Any) -> None:
-        self._start(event, is_mapping=True)
+        self._start_collection(event, is_mapping=True)
 
     def _start_list(self, event: Any) -> None:
-        self._start(event, is_mapping=False)
+        self._start_collection(event, is_mapping=False)
 
-    def _start(self, event: Any, *, is_mapping: bool) -> None:
+    def _start_collection(self, event: Any, *, is_mapping: bool) -> None:
         line = event.start_mark.line + 1
         if event.tag is not None:
             self._refuse_tag(event)
@@ -241,9 +241,9 @@ class _Builder:
     def _close(self, ended: _Open, node: Node) -> None:
         if ended.anchor is not None:
             self.anchors[ended.anchor] = (node, self.size - ended.size_before, ended.height)
-        self._put(node, ended.height)
+        self._attach_node(node, ended.height)
 
-    def _put(self, node: Node, height: int) -> None:
+    def _attach_node(self, node: Node, height: int) -> None:
         if not self.open:
             self.root = node
             return
@@ -252,7 +252,7 @@ class _Builder:
         if height >= parent.height:
             parent.height = height + 1
 
-    def _alias(self, event: Any) -> None:
+    def _expand_alias(self, event: Any) -> None:
         line = event.start_mark.line + 1
         name = event.anchor
         if name not in self.anchors:
@@ -265,7 +265,7 @@ class _Builder:
             _refuse(self.file, line, f"aliases add more than {ALIASED_NODES_MAX:,} values")
         if len(self.open) + height > DEPTH_MAX:
             _refuse(self.file, line, f"*{name} makes it nested deeper than {DEPTH_MAX} levels")
-        self._put(node, height)
+        self._attach_node(node, height)
 
     def _merged(self, pairs: tuple[tuple[Node, Node], ...], merges: set[int]) -> tuple[tuple[Node, Node], ...]:
         """Apply `<<` merge keys. Explicit entries win, then the first merged mapping."""
@@ -282,7 +282,7 @@ class _Builder:
                 merged += fresh
         return (*own, *merged)
 
-    def _document(self, event: Any) -> None:
+    def _start_document(self, event: Any) -> None:
         self.documents += 1
         if self.documents > 1:
             _refuse(

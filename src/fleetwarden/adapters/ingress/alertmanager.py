@@ -33,7 +33,7 @@ def is_envelope(body: Mapping[str, Any]) -> bool:
 
 
 def read(body: Mapping[str, Any], source: str = SOURCE) -> list[FleetEvent]:
-    """One event for each alert that is an object."""
+    """Return one event per alert in the webhook body, skipping alerts that are not JSON objects."""
     left_out = body.get("truncatedAlerts")
     truncated = left_out if isinstance(left_out, int) and not isinstance(left_out, bool) and left_out > 0 else 0
     status, alerts = first_text(body.get("status")), filter(is_mapping, body["alerts"])
@@ -41,7 +41,7 @@ def read(body: Mapping[str, Any], source: str = SOURCE) -> list[FleetEvent]:
 
 
 def event_of(alert: Mapping[str, Any], group_status: str, source: str, *, truncated: int = 0) -> FleetEvent:
-    """One alert of a group."""
+    """Convert one alert of an Alertmanager group into an event."""
     labels, notes = labels_of(alert.get("labels")), labels_of(alert.get("annotations"))
     status = (first_text(alert.get("status")) or group_status).lower() or "firing"
     resolved = status == "resolved"

@@ -40,10 +40,10 @@ def read_unified(body: Mapping[str, Any]) -> list[FleetEvent]:
     A rule that fires on no data or a query error keeps its name and gives that reason in an annotation. So does an
     alert that Grafana resolves because its series has vanished.
     """
-    return [_unmeasured(event) for event in alertmanager.read(body, SOURCE)]
+    return [_mark_if_no_data(event) for event in alertmanager.read(body, SOURCE)]
 
 
-def _unmeasured(event: FleetEvent) -> FleetEvent:
+def _mark_if_no_data(event: FleetEvent) -> FleetEvent:
     reasons = {part.strip().lower() for part in event.annotations.get(_REASON, "").split(",")}
     if event.resolved and _MISSING_SERIES in reasons:
         return event.as_unheard()

@@ -51,7 +51,7 @@ def read_events(
     """
     if content_type.partition(";")[0].strip().lower() == "multipart/form-data":
         body = _form_field(body, content_type)
-    document, shape = _decoded(body)
+    document, shape = _decode_json_object(body)
     entries = document["alerts"] if mapping is None and alertmanager.is_envelope(document) else [document]
     if len(entries) > EVENTS_MAX:
         raise Refused(
@@ -60,7 +60,7 @@ def read_events(
             hint="let the sender group them into smaller notifications",
         )
     require_within(shape, len(entries))
-    events = _read(document, _named(source), mapping)
+    events = _parse_by_format(document, _validated_source_name(source), mapping)
     if any(event.resolved for event in events) and _STATUS_TWICE.search(body):
         raise UnreadableEvents("an object in the body has two status fields", hint="correct the sender's template")
     parsed, kept, problems = iter(events), list[FleetEvent](), list[FleetError]()
@@ -81,8 +81,8 @@ def read_events(
     return kept
 
 
-def _named(source: str | None) -> str:
-    """The caller's name for the sender."""
+def _validated_source_name(source: str | None) -> str:
+    """Return the sender name that the caller gave, normalised and validated, or "" if it gave no name."""
     name = source_of(source or "")
     if not name:
         return ""
@@ -94,7 +94,7 @@ def _named(source: str | None) -> str:
     return name
 
 
-def _decoded(body: bytes) -> tuple[Mapping[str, Any], Shape]:
+def _decode_json_object(body: bytes) -> tuple[Mapping[str, Any], Shape]:
     try:
         body = body.decode("utf-8-sig").encode()  # some senders add a BOM
     except UnicodeDecodeError as error:
@@ -111,7 +111,7 @@ def _decoded(body: bytes) -> tuple[Mapping[str, Any], Shape]:
         cause = f": {str(error).removeprefix('JSON is malformed: ')}" if type(error) is msgspec.DecodeError else ""
         raise UnreadableEvents(f"the body is not JSON{cause}", hint="send one JSON object") from error
     if isinstance(value, str) and value.startswith("{"):  # a template that encodes its JSON twice
-        return _decoded(value.encode())
+        return _decode_json_object(value.encode())
     if not isinstance(value, dict):
         raise UnreadableEvents(f"the body is {_described(value)}, expected a JSON object")
     return value, shape
@@ -151,7 +151,7 @@ def _form_field(body: bytes, content_type: str) -> bytes:
     raise UnreadableEvents("the form has no field data", hint="send JSON, or a form whose field data is JSON")
 
 
-def _read(body: Mapping[str, Any], name: str, mapping: Mapping[str, str] | None) -> list[FleetEvent]:
+def _parse_by_format(body: Mapping[str, Any], name: str, mapping: Mapping[str, str] | None) -> list[FleetEvent]:
     if mapping is not None:
         return generic.read(body, source=name or generic.SOURCE, mapping=mapping)
     if alertmanager.is_envelope(body):

@@ -46,8 +46,9 @@ class PolledSources:
         return [source for source in self._document().sources.values() if source.poll is not None]
 
     def ask(self, source: EventSource) -> CurrentAlerts:
+        """Poll the source and return its current alerts. Raises Retryable."""
         assert source.poll is not None
-        body = self._fetched(source, source.poll, _PATHS[source.kind])
+        body = self._fetch_body(source, source.poll, _PATHS[source.kind])
         try:
             found = _alerts(body, source.poll.receiver) if source.kind == "alertmanager" else _monitors(body)
         except Refused as error:
@@ -60,16 +61,16 @@ class PolledSources:
 
     def _started(self, source: EventSource, poll: Polling) -> str:
         try:
-            return msgspec.json.decode(self._fetched(source, poll, "/api/v2/status"), type=_Status).uptime
+            return msgspec.json.decode(self._fetch_body(source, poll, "/api/v2/status"), type=_Status).uptime
         except Retryable, msgspec.MsgspecError, ValueError, RecursionError:
             return ""
 
-    def _fetched(self, source: EventSource, poll: Polling, path: str) -> bytes:
+    def _fetch_body(self, source: EventSource, poll: Polling, path: str) -> bytes:
         try:
-            headers = {**dict(poll.headers), **self._headers(poll)}
+            headers = {**dict(poll.headers), **self._auth_headers(poll)}
             with (
                 httpx2.Client(
-                    verify=self._tls(poll), timeout=TIMEOUT_S, trust_env=False, follow_redirects=False
+                    verify=self._tls_context(poll), timeout=TIMEOUT_S, trust_env=False, follow_redirects=False
                 ) as client,
                 client.stream("GET", poll.url.rstrip("/") + path, headers=headers) as response,
             ):
@@ -84,7 +85,7 @@ class PolledSources:
         except (httpx2.HTTPError, httpx2.InvalidURL, OSError, UnicodeError) as error:
             raise Retryable(f"{source.name} cannot be polled: {type(error).__name__}") from error
 
-    def _tls(self, poll: Polling) -> ssl.SSLContext | bool:
+    def _tls_context(self, poll: Polling) -> ssl.SSLContext | bool:
         if not poll.tls:
             return True
         files = {key: self._folder / name for key, name in poll.tls.items()}
@@ -95,7 +96,7 @@ class PolledSources:
             context.load_cert_chain(files["cert_file"], files["key_file"])
         return context
 
-    def _headers(self, poll: Polling) -> Mapping[str, str]:
+    def _auth_headers(self, poll: Polling) -> Mapping[str, str]:
         try:
             if poll.bearer_file:
                 return {"Authorization": f"Bearer {read_token(self._folder / poll.bearer_file)}"}

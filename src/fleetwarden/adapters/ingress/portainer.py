@@ -28,5 +28,5 @@ def _names_portainer(key: Any, value: Any) -> bool:
 
 
 def read(body: Mapping[str, Any]) -> list[FleetEvent]:
-    """One event for each alert that is an object."""
+    """Return one event per alert in the webhook body, skipping alerts that are not JSON objects."""
     return alertmanager.read(body, SOURCE)

@@ -111,7 +111,7 @@ def labels_of(given: Any) -> dict[str, str]:
         if not key or value is None:
             continue
         named = _NAMES.get(key)
-        if (_named(key) if named is None else named) and value not in ("", False):
+        if (_is_secret_name(key) if named is None else named) and value not in ("", False):
             found[key] = MASK
         else:
             found[key] = value if type(value) is str and value in _NO_SECRET else clean(value)
@@ -131,7 +131,7 @@ def is_mapping(value: Any) -> TypeGuard[Mapping[str, Any]]:
     return type(value) is dict or isinstance(value, Mapping)
 
 
-def _named(name: str) -> bool:
+def _is_secret_name(name: str) -> bool:
     known = _NAMES.get(name)
     if known is None:
         if len(_NAMES) >= _KNOWN_MAX:
@@ -146,7 +146,7 @@ def without_secrets(value: Any, depth: int = 0) -> Any:
         return "…"
     if isinstance(value, Mapping):
         return {
-            str(key): MASK if _named(str(key)) and item not in (None, "") else without_secrets(item, depth + 1)
+            str(key): MASK if _is_secret_name(str(key)) and item not in (None, "") else without_secrets(item, depth + 1)
             for key, item in value.items()
         }
     if isinstance(value, list):
@@ -155,7 +155,7 @@ def without_secrets(value: Any, depth: int = 0) -> Any:
 
 
 def fingerprint(given: Any, *parts: Any) -> str:
-    """The sender's own fingerprint or, where it gives none that can be kept, one made of these parts."""
+    """Return the sender's fingerprint or, if that is missing or unusable, a hash of the parts."""
     if isinstance(given, str) and 0 < len(given) <= FINGERPRINT_MAX and given.isascii() and given.isprintable():
         return given
     inputs = parts if not isinstance(given, str) or not given else (*parts, given)

@@ -73,7 +73,7 @@ def read(body: Mapping[str, Any]) -> list[FleetEvent]:
             subject=name or first_text(monitor.get("url"), monitor.get("hostname")) or "unknown",
             fingerprint=monitor_fingerprint(monitor, name, number),
             class_=class_,
-            labels=_labels(monitor, name),
+            labels=_monitor_labels(monitor, name),
             summary=summary,
             starts_at=None if phase is Phase.RESOLVED else at,
             ends_at=at if phase is Phase.RESOLVED else None,
@@ -99,7 +99,7 @@ def _monitor_field(monitor: Mapping[str, Any], key: str) -> str:
     return clean(value) if is_set else ""
 
 
-def _labels(monitor: Mapping[str, Any], name: str) -> dict[str, str]:
+def _monitor_labels(monitor: Mapping[str, Any], name: str) -> dict[str, str]:
     found = {"monitor": name} if name else {}
     found |= {label: value for key, label in _KEPT.items() if (value := _monitor_field(monitor, key))}
     tags = monitor.get("tags")

@@ -51,7 +51,7 @@ _REJECTED = re.compile(rf"error=(?:{'|'.join(map(str, REJECTIONS))})")
 
 
 def library_problem() -> str:
-    """Why the library cannot be used, or ""."""
+    """Return the reason why Apprise cannot be imported, or "" if it can."""
     try:
         _library()
     except Misconfigured as error:
@@ -72,7 +72,10 @@ def _library() -> Any:
 
 
 def _parse_alone(library: Any, url: str) -> tuple[dict[str, Any], Any] | None:
-    """The options and plugin of a valid URL of a common service. Apprise would load all its plugins, 25 MiB in all."""
+    """Return the options and plugin for a valid URL of a common service, or None for any other URL.
+
+    Only that plugin is imported, whereas Apprise would load all of its plugins, 25 MiB in all.
+    """
     scheme = url.partition("://")[0]
     if not (known := _COMMON.get(scheme) or _COMMON.get(scheme.removesuffix("s"))):
         return None
@@ -102,7 +105,10 @@ class AppriseService:
 
     @classmethod
     def of(cls, name: str, url: str) -> Self:
-        """Raises Misconfigured if Apprise is missing or cannot use the URL."""
+        """Create the service for a URL, switching to TLS where the URL needs it.
+
+        Raises Misconfigured if Apprise is missing or cannot use the URL.
+        """
         service = cls._as_written(name, url)
         if not service.lacks_tls:
             return service
@@ -170,7 +176,7 @@ class AppriseService:
         pages_ntfy = self._service == _NTFY and message.severity == CRITICAL
         self._set_priority("high" if pages_ntfy else message.priority)
         library = _library()
-        title, body = self._fitted(without_markup(message) if renders_markup(self._plugin) else message)
+        title, body = self._fit_title_and_body(without_markup(message) if renders_markup(self._plugin) else message)
         with _Listening(library) as captured:
             notify_type = "success" if message.resolved else _TYPES.get(message.severity, "info")
             if library.Apprise(self._plugin).notify(
@@ -191,8 +197,8 @@ class AppriseService:
             is_text = self._options["qsd"].get("format") != "markdown"  # with that, the message itself is an embed
             self._plugin.flags = _DISCORD_SILENT * (priority == "low") | _DISCORD_NO_PREVIEWS * is_text
 
-    def _fitted(self, message: Message) -> tuple[str, str]:
-        """The title and body, within the service's limits."""
+    def _fit_title_and_body(self, message: Message) -> tuple[str, str]:
+        """Return the title and body, shortened to the service's limits."""
         plugin = self._plugin
         if message.priority and not plugin.title_maxlen:  # the service has no title, and this body lacks the title
             message = replace(message, body=f"{message.title}\n{message.body}")

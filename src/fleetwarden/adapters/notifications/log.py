@@ -17,6 +17,6 @@ class JournalNotifier:
     name = "journal"
 
     def notify(self, notice: Notice) -> bool:
-        """Always delivered: the entry is in the store already."""
+        """Log the notice and report it as delivered, because its entry is already in the store."""
         log.info("notice", severity=notice.severity, subject=notice.subject, summary=notice.summary)
         return True

@@ -39,7 +39,10 @@ def renders_markup(plugin: Any) -> bool:
 
 
 def without_markup(message: Message) -> Message:
-    """The message with inert markup. Its own link or command stays exact, so that it can be followed or copied."""
+    """Return the message with its markup disabled.
+
+    The message's own link or command is left unchanged, so that it can be followed or copied.
+    """
     parts = message.body.split(message.action) if message.action else [message.body]
     return replace(message, title=_inert(message.title), body=message.action.join(map(_inert, parts)))
 

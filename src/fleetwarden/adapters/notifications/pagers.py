@@ -47,7 +47,7 @@ _encode = msgspec.json.Encoder(enc_hook=str).encode  # Apprise has a subclass of
 
 
 def set_key(service: Any, message: Message) -> None:
-    """Have a pager's plugin open or close the message's alert. Any other plugin stays as it is."""
+    """Configure a pager's plugin to open or close the message's alert. Other plugins are not changed."""
     if options := _KEYED.get(type(service).__name__):
         setattr(service, options[0], _key(message))
         if message.resolved and options[1:]:
@@ -69,8 +69,8 @@ def overridden_options(service: Any) -> tuple[str, ...]:
     return ("dedup", "alias", "action", "mapping") if name in SENDERS else _KEYED.get(name, ())[:1]
 
 
-def _send_event(name: str, options: dict[str, Any], service: Any, message: Message) -> None:
-    """`options` are those that the URL sets, and `service` is Apprise's plugin for it."""
+def _send_pagerduty_event(name: str, options: dict[str, Any], service: Any, message: Message) -> None:
+    """Trigger or resolve a PagerDuty alert, given the URL's `options` and Apprise's plugin, `service`."""
     event: dict[str, Any] = {
         "routing_key": service.integration_key,
         "dedup_key": _key(message),
@@ -96,7 +96,7 @@ def _send_event(name: str, options: dict[str, Any], service: Any, message: Messa
 def _send_alert(
     endpoints: Mapping[str, str], name: str, options: dict[str, Any], service: Any, message: Message
 ) -> None:
-    """`options` are those that the URL sets, and `service` is Apprise's plugin for it."""
+    """Open or close an Opsgenie or Jira alert, given the `options` of the URL and its Apprise plugin."""
     url, text = endpoints[service.region_name], fit(message.body, _DESCRIPTION_MAX, keep=message.action)
     alert: dict[str, Any] = {"source": _SOURCE, "user": service.user}
     if message.resolved:
@@ -120,7 +120,7 @@ def _send_alert(
 
 
 SENDERS: Final[Mapping[str, Callable[[str, dict[str, Any], Any, Message], None]]] = {
-    "NotifyPagerDuty": _send_event,
+    "NotifyPagerDuty": _send_pagerduty_event,
     "NotifyOpsgenie": partial(_send_alert, OPSGENIE),
     "NotifyJira": partial(_send_alert, JIRA),
 }

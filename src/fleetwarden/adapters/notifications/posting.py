@@ -16,7 +16,10 @@ PAUSE_MAX_S: Final = 900.0  # so that a wrong header cannot hold back a page for
 
 
 def post(name: str, url: str, body: bytes, headers: Mapping[str, str], *, verify: bool = True) -> None:
-    """Raises MessageRejected, Retryable or Misconfigured unless the status is 2xx. Redirects are not followed."""
+    """POST a JSON body to a target, without following redirects.
+
+    Raises MessageRejected, Retryable or Misconfigured unless the status is 2xx.
+    """
     logging.getLogger("httpx2").setLevel(logging.WARNING)  # it logs every URL
     try:
         with (

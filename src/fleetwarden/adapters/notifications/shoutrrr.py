@@ -55,11 +55,11 @@ class _Url:
         return {key: self.take(key) for key in list(self.options) if key not in but}
 
     def take_verify(self) -> dict[str, str]:
-        """Apprise's option for a certificate that is not to be checked."""
+        """Remove the options that skip certificate verification, and return Apprise's equivalent."""
         return {"verify": "no"} if as_boolean(self.take(*_SKIP_VERIFY)) else {}
 
     def take_tls(self, *, by_default: bool = True) -> str:
-        """The letter that Apprise's schemes have for TLS, or ""."""
+        """Remove the TLS options, and return the suffix for Apprise's scheme: "s" for TLS, otherwise ""."""
         if not self.has("scheme", DISABLE_TLS):
             return "s" if by_default else ""
         scheme, disabled = self.take("scheme"), self.take(DISABLE_TLS)
@@ -80,7 +80,10 @@ class _Url:
 
 
 def translate(text: str) -> Translation:
-    """Raises Untranslatable, or ValueError for a URL that is malformed."""
+    """Translate a Shoutrrr URL into an Apprise URL, and leave any other URL unchanged.
+
+    Raises Untranslatable, or ValueError for a malformed URL.
+    """
     url = _Url(text)
     service = url.parts.scheme.partition("+")[0]
     if service in _UNTRANSLATED and _UNTRANSLATED[service](url):
@@ -107,7 +110,7 @@ def _query(options: Mapping[str, str]) -> str:
 # Each function returns Apprise's URL, or None if the URL is Apprise's already.
 
 
-def _ntfy(url: _Url) -> str | None:
+def _translate_ntfy(url: _Url) -> str | None:
     if not url.path or url.options.get("mode") == "cloud":
         return None  # only topics, at the public server
     unknown_to_apprise = ("title", "icon", "markdown", "cache", "firebase", "at", "in")
@@ -121,7 +124,7 @@ def _ntfy(url: _Url) -> str | None:
     return f"ntfy{tls}://{netloc}{url.parts.path}{_query(options | {'mode': 'private'})}"
 
 
-def _gotify(url: _Url) -> str:
+def _translate_gotify(url: _Url) -> str:
     unknown_to_apprise = ("title", "useheader", "date")
     only_shoutrrr = url.has(*unknown_to_apprise, *_SKIP_VERIFY)
     tls = url.take_tls(by_default=only_shoutrrr)
@@ -129,7 +132,7 @@ def _gotify(url: _Url) -> str:
     return f"gotify{tls}://{url.parts.netloc}{url.parts.path}{_query(options)}"
 
 
-def _signal(url: _Url) -> str | None:
+def _translate_signal(url: _Url) -> str | None:
     url.refuse("token", "apikey", "recipients", "source", "host", "port")
     numbers = unquote(url.path).split("/")
     if len(numbers) < 2 or url.has("from", "to", "status", "batch"):
@@ -142,7 +145,7 @@ def _signal(url: _Url) -> str | None:
     return f"signal{url.take_tls()}://{netloc}/{url.path}{_query(url.take_rest(but=()))}"
 
 
-def _bark(url: _Url) -> str | None:
+def _translate_bark(url: _Url) -> str | None:
     if not url.parts.password or (url.parts.username and (url.path or url.has("to"))):
         return None
     if url.path:
@@ -153,7 +156,7 @@ def _bark(url: _Url) -> str | None:
     return f"bark{url.take_tls()}://{host}/{url.parts.password}{_query(options)}"
 
 
-def _opsgenie(url: _Url) -> str | None:
+def _translate_opsgenie(url: _Url) -> str | None:
     host = url.host
     if host and "." not in host:
         return None  # Apprise has the key in the place of the host
@@ -178,7 +181,7 @@ def _discord(url: _Url) -> str | None:
     return f"discord://{url.parts.hostname}/{url.parts.username}{_query({'thread': url.take('thread_id')})}"
 
 
-def _slack(url: _Url) -> str | None:
+def _translate_slack(url: _Url) -> str | None:
     user, _, channel = url.parts.netloc.rpartition("@")
     if url.path or not (token := re.fullmatch(r"(hook|xox.)[:-](.+)", unquote(user))):
         return None
@@ -209,7 +212,7 @@ def _pushbullet(url: _Url) -> str:
     return f"pbul://{url.parts.netloc}/{_path(unquote(targets).split('/'))}"
 
 
-def _matrix(url: _Url) -> str | None:
+def _translate_matrix(url: _Url) -> str | None:
     rooms = url.take("rooms", "room")
     names_targets = url.path or url.parts.fragment or url.has("to", "mode")
     if not rooms and (names_targets or not url.parts.password):
@@ -222,7 +225,7 @@ def _matrix(url: _Url) -> str | None:
     return f"matrix{tls}://{netloc}/{_path(named)}{_query(options)}"
 
 
-def _mattermost(url: _Url) -> str:
+def _translate_mattermost(url: _Url) -> str:
     token, _, channel = url.path.partition("/")
     channel = unquote(channel) or url.parts.fragment or url.take("channel")
     if not re.fullmatch(r"#?[A-Za-z0-9_-]*", channel):
@@ -230,7 +233,7 @@ def _mattermost(url: _Url) -> str:
     return f"mmost{url.take_tls()}://{url.parts.netloc}/{token}{_query({'channel': channel})}"
 
 
-def _smtp(url: _Url) -> str:
+def _translate_smtp(url: _Url) -> str:
     mode = _smtp_security(url)
     url.take("auth")  # Python's client chooses among the methods that the server offers
     options = {
@@ -247,7 +250,10 @@ def _smtp(url: _Url) -> str:
 
 
 def _smtp_security(url: _Url) -> str:
-    """Shoutrrr uses STARTTLS if the server offers it, whereas Apprise must be told in advance."""
+    """Choose Apprise's SMTP mode for the URL: `ssl`, `starttls` or `insecure`.
+
+    Shoutrrr uses STARTTLS if the server offers it, whereas Apprise needs the mode in advance.
+    """
     encryption, starttls = url.take("encryption").lower() or "auto", url.take("usestarttls", "starttls")
     required = as_boolean(url.take("requirestarttls") or "no") is not False
     if encryption == "implicittls" or (encryption == "auto" and url.parts.port == 465):
@@ -262,8 +268,8 @@ def _smtp_security(url: _Url) -> str:
     return "insecure"
 
 
-def _generic(url: _Url) -> str:
-    """A JSON object with `title` and `message`."""
+def _translate_generic(url: _Url) -> str:
+    """Translate a generic webhook URL into one that sends a JSON object with `title` and `message`."""
     own = ("disabletls", "template", "contenttype", "title", "titlekey", "messagekey", "method")
     marks = {"@": "+", "$": ":"}  # of a header, and of a further field
     options = {}
@@ -283,19 +289,19 @@ def _generic(url: _Url) -> str:
 
 
 _SERVICES: Mapping[str, Callable[[_Url], str | None]] = {
-    "bark": _bark,
+    "bark": _translate_bark,
     "discord": _discord,
-    "generic": _generic,
-    "gotify": _gotify,
-    "matrix": _matrix,
-    "mattermost": _mattermost,
-    "ntfy": _ntfy,
-    "opsgenie": _opsgenie,
+    "generic": _translate_generic,
+    "gotify": _translate_gotify,
+    "matrix": _translate_matrix,
+    "mattermost": _translate_mattermost,
+    "ntfy": _translate_ntfy,
+    "opsgenie": _translate_opsgenie,
     "pushbullet": _pushbullet,
     "pushover": _pushover,
-    "signal": _signal,
-    "slack": _slack,
-    "smtp": _smtp,
+    "signal": _translate_signal,
+    "slack": _translate_slack,
+    "smtp": _translate_smtp,
     "telegram": _telegram,
 }
 # Shoutrrr's other services. Where Apprise has the scheme too, the function recognises Shoutrrr's form.

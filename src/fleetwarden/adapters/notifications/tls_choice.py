@@ -14,7 +14,11 @@ _LOCAL_NAME = re.compile(r"[^.]+|.+\.(local|lan|internal|localhost|home\.arpa)")
 
 
 def needs_tls(host: str, port: int | None, options: Mapping[str, str], *, has_credential: bool) -> bool:
-    """Unless the URL's options decide, only loopback needs no TLS, and a private host if there is no credential."""
+    """Whether a notification to this host must use TLS.
+
+    Unless the URL's options decide, plain text is allowed only to loopback, or to a private host if there is no
+    credential, and never on port 443.
+    """
     if DISABLE_TLS in options:
         return not as_boolean(options[DISABLE_TLS])
     may_be_plain = _is_loopback(host) if has_credential else is_private(host)

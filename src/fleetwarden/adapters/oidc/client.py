@@ -26,12 +26,12 @@ class Grant(Record):
 
 
 def error_code(value: object) -> str:
-    """An OAuth error code that is safe to show and log."""
+    """Return the OAuth error code if it is safe to show and log, otherwise a placeholder."""
     return value if isinstance(value, str) and re.fullmatch(r"[a-z_]{1,40}", value) else "unspecified error"
 
 
 class Client:
-    """Each method raises SignInRefused, InvalidToken or Retryable."""
+    """An OpenID Connect client. Each method raises SignInRefused, InvalidToken or Retryable."""
 
     def __init__(self, issuer: Issuer, spec: ProviderSpec, secret: str) -> None:
         self._issuer = issuer
@@ -82,7 +82,10 @@ class Client:
         return grant
 
     def refresh(self, refresh_token: str, subject: str, *, with_scope: bool = False) -> Grant:
-        """Some providers send an ID token only `with_scope`, and others refuse a scope that they did not grant."""
+        """Exchange a refresh token for a new grant for the same subject.
+
+        Some providers send an ID token only `with_scope`, and others refuse a scope that they did not grant.
+        """
         scope = {"scope": self._scope} if with_scope else {}
         grant = self._grant(grant_type="refresh_token", refresh_token=refresh_token, **scope)
         if grant.claims and grant.claims["sub"] != subject:
@@ -95,7 +98,7 @@ class Client:
         return isinstance(url, str) and url.startswith(f"{token_endpoint.scheme}://{token_endpoint.netloc}/")
 
     def userinfo(self, grant: Grant, subject: str) -> Claims:
-        """The claims from the userinfo endpoint, or none if the provider has no such endpoint."""
+        """Fetch the claims from the userinfo endpoint. Return {} if the provider has no such endpoint."""
         if "userinfo_endpoint" not in self._issuer.metadata():
             return {}
         url = self._issuer.endpoint("userinfo_endpoint")

@@ -56,17 +56,20 @@ class Issuer:
         self._loaded_at = self._missed_at = float("-inf")
 
     def maintain(self) -> None:
-        """Reload if it is due or the issuer was unreachable. Call it in the background."""
+        """Reload the metadata and keys if that is due or the issuer was unreachable.
+
+        Call this method in the background.
+        """
         if self.problem or self.transport.failure or self._clock.monotonic() - self._loaded_at >= RELOAD_S:
             with self._loading:
-                self._load()
+                self._load_metadata_and_keys()
 
     def metadata(self) -> dict[str, Any]:
         """The discovery document. Raises Retryable."""
         if self._is_stale() and not self.problem and self._loading.acquire(timeout=FIRST_LOAD_WAIT_S):
             try:
                 if self._is_stale() and not self.problem:
-                    self._load()
+                    self._load_metadata_and_keys()
             finally:
                 self._loading.release()
         if self._is_stale():
@@ -100,7 +103,7 @@ class Issuer:
         return claims
 
     def _decode(self, token: str, header: dict[str, Any], audiences: list[str]) -> Claims | None:
-        """None if no known key has signed the token."""
+        """Verify the token and return its claims, or None if no known key has signed it."""
         algorithm = header["alg"]
         for entry in self._keys:
             if entry.get("alg", algorithm) != algorithm or header.get("kid") not in (None, entry.get("kid")):
@@ -138,7 +141,7 @@ class Issuer:
         try:
             if self._clock.monotonic() - self._missed_at >= RELOAD_GAP_S:
                 self._missed_at = self._clock.monotonic()
-                self._load()
+                self._load_metadata_and_keys()
         finally:
             self._loading.release()
         if self.problem:
@@ -147,7 +150,7 @@ class Issuer:
     def _is_stale(self) -> bool:
         return self._clock.monotonic() - self._loaded_at > STALE_MAX_S
 
-    def _load(self) -> None:
+    def _load_metadata_and_keys(self) -> None:
         try:
             metadata, key_set = ({}, self._read_keys()) if self._jwks_file else self._discover()
             if not isinstance(keys := key_set.get("keys"), list):
@@ -162,11 +165,11 @@ class Issuer:
     def _discover(self) -> tuple[dict[str, Any], dict[str, Any]]:
         """The discovery document and the key set."""
         url = f"{self.url.rstrip('/')}/.well-known/openid-configuration"
-        if not (metadata := self._get(url)):
+        if not (metadata := self._get_json(url)):
             raise ProviderUnavailable(f"{url} is not a JSON discovery document: check the issuer")
         if (named := metadata.get("issuer")) != self.url:
             raise ProviderUnavailable(f"wrong issuer: discovery at {self.url} names {str(named)[:200]!r}")
-        return metadata, self._get(self._endpoint_in(metadata, "jwks_uri"))
+        return metadata, self._get_json(self._endpoint_in(metadata, "jwks_uri"))
 
     def _read_keys(self) -> dict[str, Any]:
         try:
@@ -174,7 +177,7 @@ class Issuer:
         except (OSError, UnicodeError, msgspec.MsgspecError) as error:
             raise ProviderUnavailable(f"the jwks_file {self._jwks_file} is no JSON key set: {error}") from None
 
-    def _get(self, url: str) -> dict[str, Any]:
+    def _get_json(self, url: str) -> dict[str, Any]:
         status, body = self.transport.request(url, probe=True)
         if status in (401, 403):
             raise ProviderUnavailable(f"{url} responded with status {status}: allow anonymous access, or set jwks_file")

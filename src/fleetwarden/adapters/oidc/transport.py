@@ -69,7 +69,7 @@ class Transport:
         headers |= {"Authorization": authorization} if authorization else {}
         deadline, content = time.monotonic() + TIMEOUT_S, bytearray()
         with (
-            httpx2.Client(timeout=TIMEOUT_S, verify=self._context(url), trust_env=not is_loopback(url)) as client,
+            httpx2.Client(timeout=TIMEOUT_S, verify=self._tls_context(url), trust_env=not is_loopback(url)) as client,
             client.stream("GET" if form is None else "POST", url, headers=headers, data=form) as response,
         ):
             for part in response.iter_bytes():
@@ -80,7 +80,7 @@ class Transport:
                     raise ProviderUnavailable("the identity provider's response is larger than 1 MiB")
             return response.status_code, bytes(content)
 
-    def _context(self, url: str) -> ssl.SSLContext:
+    def _tls_context(self, url: str) -> ssl.SSLContext:
         if url.startswith("http:"):
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # unused; loading the certificates is slow
         if self._tls is None:

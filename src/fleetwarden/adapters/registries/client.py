@@ -45,7 +45,7 @@ class _Descriptor(msgspec.Struct):
 
 
 class _Manifest(msgspec.Struct):
-    """Of one image, or an index."""
+    """The manifest of one image, or an index of manifests."""
 
     manifests: list[_Descriptor] | None = None
     config: _Descriptor | None = None
@@ -92,7 +92,7 @@ class RegistryClient:
         try:
             while listing.query:  # part of a list could hide the newest
                 reply = session.request("GET", repository.path, f"tags/list?{listing.query}")
-                listing.add(_decoded(reply.body, _Tags, repository).tags or (), reply.next_query)
+                listing.add(_decode_json(reply.body, _Tags, repository).tags or (), reply.next_query)
                 if listing.too_long:
                     reason = f"more than {VERSIONS_MAX:,} version tags or {PAGES_MAX:,} pages of tags"
                     raise RegistryError(f"{name} has {reason}: use follow: digest", status=400)
@@ -107,7 +107,10 @@ class RegistryClient:
         return listing.versions
 
     def digest(self, repository: Reference, tag: str) -> str:
-        """A HEAD request does not count as a pull. Only a registry that omits the digest is asked for the manifest."""
+        """Return the digest that a tag points to.
+
+        A HEAD request does not count as a pull, so the manifest is fetched only if the registry omits the digest.
+        """
         session, path = self._session(repository), f"manifests/{tag}"
         named = session.request("HEAD", repository.path, path, _MANIFESTS).headers.get("docker-content-digest", "")
         return (
@@ -118,7 +121,7 @@ class RegistryClient:
 
     def image(self, repository: Reference, digest: str) -> Image:
         self._session(repository).require_pulls(2)  # an index, and the manifest of one platform
-        manifest = self._fetch(repository, "manifests", digest, _Manifest)
+        manifest = self._fetch_verified(repository, "manifests", digest, _Manifest)
         labels = manifest.annotations or {}
         if manifest.manifests is None:
             config = self._config(repository, manifest)
@@ -129,7 +132,9 @@ class RegistryClient:
             platforms, config = dict(reversed(listed[:PLATFORMS_MAX])), _Config()
             try:
                 if listed:
-                    config = self._config(repository, self._fetch(repository, "manifests", listed[0][1], _Manifest))
+                    config = self._config(
+                        repository, self._fetch_verified(repository, "manifests", listed[0][1], _Manifest)
+                    )
             except RegistryError as error:  # a mirror may have only some of the platforms
                 if error.transient:
                     raise
@@ -142,7 +147,7 @@ class RegistryClient:
             version=own.version,
             source=own.source,
             variable=own.variable,
-            built_at=_built_at(config.created or ""),
+            built_at=_parse_build_time(config.created or ""),
         )
 
     def close(self) -> None:
@@ -154,14 +159,14 @@ class RegistryClient:
     def _config(self, repository: Reference, manifest: _Manifest) -> _Config:
         if manifest.config is None:
             raise RegistryError(f"{repository.repository} has a manifest of an unsupported format", status=400)
-        return self._fetch(repository, "blobs", manifest.config.digest, _Config)
+        return self._fetch_verified(repository, "blobs", manifest.config.digest, _Config)
 
-    def _fetch[T](self, repository: Reference, kind: str, digest: str, model: type[T]) -> T:
+    def _fetch_verified[T](self, repository: Reference, kind: str, digest: str, model: type[T]) -> T:
         if DIGEST.fullmatch(digest):
             accept = _MANIFESTS if kind == "manifests" else "*/*"
             body = self._session(repository).request("GET", repository.path, f"{kind}/{digest}", accept).body
             if _sha256(body) == digest:
-                return _decoded(body, model, repository)
+                return _decode_json(body, model, repository)
         raise RegistryError(f"{repository.repository} sent content that does not match its digest", status=400)
 
     def _session(self, repository: Reference) -> RegistrySession:
@@ -177,7 +182,7 @@ class RegistryClient:
             return self._sessions[key]
 
 
-def _decoded[T](body: bytes, model: type[T], repository: Reference) -> T:
+def _decode_json[T](body: bytes, model: type[T], repository: Reference) -> T:
     try:
         return msgspec.json.decode(body, type=model)
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
@@ -185,8 +190,8 @@ def _decoded[T](body: bytes, model: type[T], repository: Reference) -> T:
         raise RegistryError(message, status=502) from error
 
 
-def _built_at(created: str) -> Micros:
-    """Reproducible builds have a fixed early date, which says nothing."""
+def _parse_build_time(created: str) -> Micros:
+    """Return an image's build time, or 0 if it is invalid or a reproducible build's fixed early date."""
     with suppress(ValueError):
         return instant(built) if (built := datetime.fromisoformat(created)).year >= FIRST_YEAR else 0
     return 0

@@ -15,7 +15,10 @@ _HASH = re.compile(r"(?:sha256-|\D*)[0-9a-f]{40}")  # with a suffix, its first d
 
 
 class TagListing:
-    """It keeps only version tags: most of a long list names commits and signatures. `query` is "" at its end."""
+    """A repository's tag listing in progress. `query` requests the next page, and is "" at the end.
+
+    Only version tags are kept, because most of a long list names commits and signatures.
+    """
 
     def __init__(self) -> None:
         self.versions: list[str] = []

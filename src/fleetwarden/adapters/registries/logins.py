@@ -20,7 +20,7 @@ class Login(NamedTuple):
 
 
 class Logins:
-    """`file` is Docker's config.json."""
+    """A cache of the registry logins from `file`, which is Docker's config.json."""
 
     def __init__(self, file: Path, environment: Mapping[str, str]) -> None:
         self._file, self._environment = file, dict(environment)
@@ -28,22 +28,22 @@ class Logins:
         self._known: dict[str, tuple[float, Future[StoredLogin]]] = {}
 
     def of(self, registry: str) -> Login | None:
-        """The registry's login, or None if it has none or the lookup has failed."""
-        fields = {name.lower(): value or "" for name, value in self._stored(registry).fields.items()}
+        """Return the registry's login, or None if there is no login or the lookup has failed."""
+        fields = {name.lower(): value or "" for name, value in self._cached_lookup(registry).fields.items()}
         login = Login(*(fields.get(name, "") for name in ("username", "password", "identitytoken")))
         return login if login.password or login.identity_token else None
 
     def problem(self, registry: str) -> str:
-        """Why the lookup has failed, or ""."""
-        return self._stored(registry).problem
+        """Return the reason why the lookup of the registry's login has failed, or ""."""
+        return self._cached_lookup(registry).problem
 
     def forget(self, registry: str) -> None:
-        """Read it again for the next request, since the registry has refused it."""
+        """Drop a cached login that the registry has refused, so that the next request reads it again."""
         with self._lock:
             if registry in self._known and self._known[registry][1].done():
                 del self._known[registry]
 
-    def _stored(self, registry: str) -> StoredLogin:
+    def _cached_lookup(self, registry: str) -> StoredLogin:
         with self._lock:
             began, future = self._known.get(registry, (0.0, None))
             if future is None or (future.done() and time.monotonic() - began > KEPT_S):

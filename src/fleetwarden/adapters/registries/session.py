@@ -58,13 +58,16 @@ class RegistrySession:
         self._quota: tuple[int, int] | None = None  # pulls left and in all, by the last response for a manifest
         try:
             verifies = not self._insecure or certificates.is_dir()
-            verify = for_threads(_tls(certificates) if verifies else httpx2.create_ssl_context(verify=False))
+            verify = for_threads(_tls_context(certificates) if verifies else httpx2.create_ssl_context(verify=False))
             self._client = httpx2.Client(verify=verify, trust_env=not local, headers={"User-Agent": "fleetwarden"})
         except (OSError, ValueError) as error:
             raise RegistryError(f"cannot use the certificates or the proxy for {registry}: {error}") from error
 
     def request(self, method: str, repository: str, path: str, accept: str = "*/*") -> Reply:
-        """`path` is below the repository. Only a success is returned."""
+        """Send an authenticated request for a path below the repository.
+
+        Raises RegistryError unless the request succeeds.
+        """
         path = f"/v2/{repository}/{path}"
         sent = self._authorization(repository)
         reply = self._to_registry(method, path, {"Accept": accept, **sent})
@@ -74,7 +77,7 @@ class RegistrySession:
             if (renewed := self._authorization(repository)) != sent:
                 reply = self._to_registry(method, path, {"Accept": accept, **renewed})
         if reply.status == 401 and self._is_elsewhere(reply):
-            return self._authenticated_elsewhere(method, reply, repository, accept)
+            return self._authenticate_after_redirect(method, reply, repository, accept)
         if "/manifests/" in path and reply.status == 200:
             self._quota = _quota(reply.headers)
         return self._checked(reply, self._name, repository)
@@ -91,14 +94,14 @@ class RegistrySession:
     def _is_elsewhere(self, reply: Reply) -> bool:
         return reply.url.netloc != httpx2.URL(f"{reply.url.scheme}://{self._host}").netloc
 
-    def _authenticated_elsewhere(self, method: str, reply: Reply, repository: str, accept: str) -> Reply:
-        """Answer the challenge of a host that the registry has redirected to, with that host's own login or none."""
+    def _authenticate_after_redirect(self, method: str, reply: Reply, repository: str, accept: str) -> Reply:
+        """Repeat a redirected request, authenticating with the new host's own login or anonymously."""
         host, (scheme, parameters) = reply.url.netloc.decode(), _challenge(reply.headers.get("www-authenticate", ""))
         if there := re.fullmatch(r"/v2/(.+)/(?:tags|manifests|blobs)/[^/]+", reply.url.path):
             repository = there[1]
         headers = _basic(self._logins.of(host))
         if scheme == "bearer" and "realm" in parameters:
-            headers = {"Authorization": self._token(parameters, host, repository)[1]}
+            headers = {"Authorization": self._fetch_token(parameters, host, repository)[1]}
         return self._checked(self._send(method, str(reply.url), {"Accept": accept, **headers}), host, repository)
 
     def _to_registry(self, method: str, path: str, headers: Mapping[str, str]) -> Reply:
@@ -114,7 +117,10 @@ class RegistrySession:
         return reply
 
     def _send(self, method: str, url: str, headers: Mapping[str, str], form: Mapping[str, str] | None = None) -> Reply:
-        """The client drops the credentials when a redirect leaves the host."""
+        """Send a request and follow its redirects, within the time limit.
+
+        The client drops the credentials when a redirect leaves the host.
+        """
         end, host = time.monotonic() + self._timeout_s, self._name
         try:
             request = self._client.build_request(method, url, headers=headers, data=form, timeout=self._timeout_s)
@@ -125,7 +131,7 @@ class RegistrySession:
                 response = self._client.send(request, stream=True)
                 try:
                     if response.next_request is None or form is not None:
-                        body = _read(response, end)
+                        body = _read_bounded_body(response, end)
                         return Reply(response.status_code, response.headers, body, _next_query(response), request.url)
                     request = response.next_request
                 finally:
@@ -138,7 +144,10 @@ class RegistrySession:
         raise RegistryError(f"{self._name} redirected more than {REDIRECTS_MAX} times", status=400)
 
     def _authorization(self, repository: str) -> dict[str, str]:
-        """The last challenge is answered in advance, which saves a request for each repository."""
+        """Return the Authorization header that satisfies the registry's last challenge.
+
+        Sending the header in advance saves a request for each repository.
+        """
         scheme, parameters = self._challenge
         if scheme == "basic":
             return _basic(self._logins.of(self._name))
@@ -146,10 +155,10 @@ class RegistrySession:
             return {}
         expires, header = self._tokens.get(repository, (0.0, ""))
         if time.monotonic() >= expires:
-            expires, header = self._tokens[repository] = self._token(parameters, self._name, repository)
+            expires, header = self._tokens[repository] = self._fetch_token(parameters, self._name, repository)
         return {"Authorization": header}
 
-    def _token(self, challenge: Mapping[str, str], host: str, repository: str) -> tuple[float, str]:
+    def _fetch_token(self, challenge: Mapping[str, str], host: str, repository: str) -> tuple[float, str]:
         login, realm, began = self._logins.of(host), challenge["realm"], time.monotonic()
         query = {"scope": f"repository:{repository}:pull"} | {k: challenge[k] for k in ("service",) if k in challenge}
         try:
@@ -180,7 +189,7 @@ class RegistrySession:
         raise RegistryError(message, status=status, retry_after_s=retry_after_s(reply.headers, RETRY_AFTER_MAX_S))
 
 
-def _read(response: httpx2.Response, end: float) -> bytes:
+def _read_bounded_body(response: httpx2.Response, end: float) -> bytes:
     body = bytearray()
     for chunk in response.iter_bytes():
         body += chunk
@@ -192,7 +201,10 @@ def _read(response: httpx2.Response, end: float) -> bytes:
 
 
 def _next_query(response: httpx2.Response) -> str:
-    """Only the link's query is used: its host must not be followed, and a virtual repository gives a wrong path."""
+    """Return the query string of the link to the next page, or "" on the last page.
+
+    The rest of the link is ignored: its host must not be followed, and a virtual repository gives a wrong path.
+    """
     # The relation is searched for, because a header may end with a comma, which `links` leaves in its last key.
     following = (link for link in response.links.values() if "next" in link.get("rel", "").lower())
     return next((link["url"].partition("?")[2] for link in following), "")
@@ -221,7 +233,7 @@ def _is_loopback(host: str) -> bool:
     return host == "localhost"
 
 
-def _tls(folder: Path) -> ssl.SSLContext:
+def _tls_context(folder: Path) -> ssl.SSLContext:
     context = ssl.create_default_context()
     for authority in sorted(folder.glob("*.crt")):
         accept_older_ca(context).load_verify_locations(authority)

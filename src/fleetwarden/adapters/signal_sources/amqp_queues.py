@@ -36,11 +36,11 @@ class AmqpQueues:
         with self._lock:
             if self._connection is not None:
                 with suppress(*_ERRORS):  # the broker may have dropped it since the last read
-                    return _ready(self._connection, lookup.names)
+                    return _count_ready_messages(self._connection, lookup.names)
                 self.close()
             try:
-                self._connection = pika.Connection(self._parameters(), timeout=QUERY_S)
-                return _ready(self._connection, lookup.names)
+                self._connection = pika.Connection(self._connection_parameters(), timeout=QUERY_S)
+                return _count_ready_messages(self._connection, lookup.names)
             except _ERRORS as error:
                 raise failure(self._spec.name, error) from error
 
@@ -49,7 +49,7 @@ class AmqpQueues:
         if connection is not None:
             connection.abort(timeout=1.0)
 
-    def _parameters(self) -> pika.ConnectionParameters:
+    def _connection_parameters(self) -> pika.ConnectionParameters:
         url, password = urlsplit(self._spec.url), self._credentials.secret(self._spec.password_file)
         secure = url.scheme == "amqps"
         parameters = pika.ConnectionParameters(
@@ -65,7 +65,7 @@ class AmqpQueues:
         return parameters
 
 
-def _ready(connection: pika.Connection, queues: Sequence[str]) -> int:
+def _count_ready_messages(connection: pika.Connection, queues: Sequence[str]) -> int:
     channel = connection.channel(timeout=QUERY_S)
     try:
         declared = [channel.queue_declare(name, passive=True, timeout=QUERY_S) for name in queues]

@@ -41,6 +41,7 @@ class KeyedAuthenticator:
         self._folder = folder
 
     def problem(self, sample: SentSample) -> str | None:
+        """Return the reason why the sample fails authentication, or None if it passes."""
         declared = self._document().keys
         if sample.attestation is None:
             return "it is not signed, and signals.yml has keys" if declared else None
@@ -49,12 +50,12 @@ class KeyedAuthenticator:
         if key is None:
             return f"no key {sample.attestation.key_id!r} of {sample.source} is known"
         try:
-            good = self._good(key, signed_bytes(sample), sample.attestation.signature)
+            good = self._is_valid_signature(key, signed_bytes(sample), sample.attestation.signature)
         except (OSError, ValueError, binascii.Error) as error:
             return f"key {key.id} of {sample.source} cannot be used: {type(error).__name__}"
         return None if good else f"the signature does not match key {key.id} of {sample.source}"
 
-    def _good(self, key: AttestationKey, message: bytes, signature: str) -> bool:
+    def _is_valid_signature(self, key: AttestationKey, message: bytes, signature: str) -> bool:
         if key.hmac_file:
             wanted = hmac.new(read_key(self._folder / key.hmac_file), message, hashlib.sha256).hexdigest()
             return hmac.compare_digest(wanted.encode(), signature.lower().encode())

@@ -71,7 +71,7 @@ class BatchedSource[R](ABC):
             wanted.setdefault(definition.name, (definition, []))[1].append(pair)
         batch = _PendingBatch[R](wanted, validator)
         names = sorted(wanted, key=lambda name: (min(pair.service for pair in wanted[name][1]), name))
-        chosen = self._rotated(names)
+        chosen = self._select_round_robin(names)
         for name in names:
             if name not in chosen:
                 reason = (
@@ -89,7 +89,7 @@ class BatchedSource[R](ABC):
         readings, faults = dict(begun.answers), []
         for name, future in begun.futures.items():
             definition, pairs = begun.wanted[name]
-            found, fault = self._judge(definition, pairs, future, begun.validator)
+            found, fault = self._collect_readings(definition, pairs, future, begun.validator)
             readings |= found
             faults.append(fault)
         failed = [fault for fault in faults if fault]
@@ -103,15 +103,15 @@ class BatchedSource[R](ABC):
     def _calls(
         self, definitions: Sequence[Definition], validator: ResponseValidator | None, /
     ) -> list[Callable[[], R]]:
-        """One call per definition, which raises Retryable if the source fails."""
+        """Return one query function per definition. Each raises Retryable if the source fails."""
 
     @abstractmethod
     def _readings(
         self, definition: Definition, pairs: Sequence[Pair], response: R, validator: ResponseValidator | None
     ) -> tuple[dict[Pair, Reading], str]:
-        """The readings in a response, and why it is unusable as a whole."""
+        """Return the readings in a response and, if the whole response is unusable, the reason."""
 
-    def _rotated(self, names: Sequence[str]) -> list[str]:
+    def _select_round_robin(self, names: Sequence[str]) -> list[str]:
         """Select this batch's queries round-robin, up to the source's share.
 
         They are ordered by service and batches overlap, so all of a service's signals eventually share a batch. An
@@ -124,14 +124,14 @@ class BatchedSource[R](ABC):
             self._turn = first + max(1, self._queries - SIGNALS_MAX)
         return [names[(first + n) % len(names)] for n in range(self._queries)]
 
-    def _judge(
+    def _collect_readings(
         self,
         definition: Definition,
         pairs: Sequence[Pair],
         future: Future[R],
         validator: ResponseValidator | None,
     ) -> tuple[dict[Pair, Reading], str]:
-        """The readings of one query, and why it failed as a whole."""
+        """Return the readings of one query and, if the whole query failed, the reason."""
         if not future.done():
             future.cancel()
             reason = f"{self.name} did not respond within {BATCH_S:g} s"

@@ -65,27 +65,33 @@ class BusyReplicas:
         now_s = time.monotonic()
         with self._lock:
             self._known = {name: each for name, each in self._known.items() if now_s - each.latest.began_s < 3600}
-            reads = {service.name: self._begin(service, source, now_s, fresh=fresh) for service, source in wanted}
+            reads = {
+                service.name: self._begin_read_if_due(service, source, now_s, fresh=fresh) for service, source in wanted
+            }
         begun = [latest.future for latest, _ in reads.values() if latest.began_s == now_s]
         wait(begun, timeout=PATIENT_S if fresh else BRIEF_S)
-        return {name: _result(latest, None if fresh else earlier) for name, (latest, earlier) in reads.items()}
+        return {name: _newest_readings(latest, None if fresh else earlier) for name, (latest, earlier) in reads.items()}
 
     def close(self) -> None:
         self._services.close()
         self._replicas.close()
 
-    def _begin(self, service: Service, source: BusySource, now_s: float, *, fresh: bool) -> tuple[_Read, _Read | None]:
+    def _begin_read_if_due(
+        self, service: Service, source: BusySource, now_s: float, *, fresh: bool
+    ) -> tuple[_Read, _Read | None]:
         known = self._known.get(service.name)
         if known is not None and known.latest.source != source:
             known = None
         if known is None or fresh or (known.latest.future.done() and now_s - known.latest.began_s >= REUSED_S):
             targets = {} if known is None else known.targets
-            [future] = self._services.ask([partial(self._read, service, source, targets)])
+            [future] = self._services.ask([partial(self._read_replicas, service, source, targets)])
             earlier = None if known is None else known.latest if known.latest.future.done() else known.earlier
             known = self._known[service.name] = _Known(_Read(source, now_s, future), earlier, targets)
         return known.latest, known.earlier
 
-    def _read(self, service: Service, source: BusySource, targets: dict[tuple[str, Scrape], PageTarget]) -> Readings:
+    def _read_replicas(
+        self, service: Service, source: BusySource, targets: dict[tuple[str, Scrape], PageTarget]
+    ) -> Readings:
         substrate = self._substrates[service.substrate]
         endpoints = substrate.endpoints([service])[service.name]
         if isinstance(endpoints, FleetError):
@@ -94,11 +100,11 @@ class BusyReplicas:
         for key in [key for key in list(targets) if all(each.run != key[0] for each in endpoints)]:
             targets.pop(key, None)
         if source.scrape is not None:
-            measure = partial(_of_metric, source.scrape, targets)
+            measure = partial(_amount_from_metric, source.scrape, targets)
         elif source.document is not None:
-            measure = partial(_of_document, source.document)
+            measure = partial(_amount_from_json, source.document)
         elif source.command:
-            measure = partial(_of_command, source.command)
+            measure = partial(_amount_from_command, source.command)
         else:
             measure = partial(_of_workers, self._rq_workers(source.redis))
         futures = self._replicas.ask([partial(measure, each) for each in endpoints])
@@ -114,7 +120,7 @@ class BusyReplicas:
         return Readings(source=source.name, amounts=amounts, problems=problems, no_choice=no_choice)
 
 
-def _result(latest: _Read, earlier: _Read | None) -> Readings:
+def _newest_readings(latest: _Read, earlier: _Read | None) -> Readings:
     read = latest if latest.future.done() else earlier
     if read is None or time.monotonic() - read.began_s > STALE_S:
         return Readings(source=latest.source.name, problem=_LATE)
@@ -123,8 +129,11 @@ def _result(latest: _Read, earlier: _Read | None) -> Readings:
     return read.future.result()
 
 
-def _amount(value: object, what: str) -> float:
-    """True counts as one thing in progress. The value is not quoted, since it may be anything that a replica knows."""
+def _parse_amount(value: object, what: str) -> float:
+    """Convert a value into a non-negative amount of work, where True counts as 1. Raises NotFound.
+
+    The error does not quote the value, since it may be anything that a replica knows.
+    """
     try:
         amount = float(value) if isinstance(value, int | float | str) else math.nan
     except ValueError:
@@ -134,21 +143,23 @@ def _amount(value: object, what: str) -> float:
     return amount
 
 
-def _of_metric(scrape: Scrape, targets: dict[tuple[str, Scrape], PageTarget], endpoint: ReplicaEndpoint) -> float:
+def _amount_from_metric(
+    scrape: Scrape, targets: dict[tuple[str, Scrape], PageTarget], endpoint: ReplicaEndpoint
+) -> float:
     target = targets.setdefault((endpoint.run, scrape), PageTarget(scrape.port, scrape.path))
     page, history = target.fetch(endpoint, scrape.names, time.monotonic), PageHistory()
     if page.counters:
         raise NotFound(f"{min(page.counters)} is a counter; expected a gauge of the work in progress")
     history.add(page)
-    return _amount(history.value(scrape), scrape.text)
+    return _parse_amount(history.value(scrape), scrape.text)
 
 
-def _of_document(at: JsonValueAt, endpoint: ReplicaEndpoint) -> float:
+def _amount_from_json(at: JsonValueAt, endpoint: ReplicaEndpoint) -> float:
     path, problem = at.path.partition("?")[0], "it declares no port"
     for port in (at.port,) if at.port else endpoint.ports()[:PORTS_MAX]:
         try:
             document = msgspec.json.decode(endpoint.get_json(port, at.path))
-            return _amount(value_at(document, at.value), f"the value {at.value}")
+            return _parse_amount(value_at(document, at.value), f"the value {at.value}")
         except KeyError as error:
             problem = f"GET {path} on port {port}: the response has no {error.args[0]}"
         except (FleetError, msgspec.DecodeError, RecursionError) as error:
@@ -156,10 +167,13 @@ def _of_document(at: JsonValueAt, endpoint: ReplicaEndpoint) -> float:
     raise Retryable(problem)
 
 
-def _of_command(command: Sequence[str], endpoint: ReplicaEndpoint) -> float:
-    """The exit code is ignored, since `pgrep -c` and `grep -c` fail when they count nothing."""
+def _amount_from_command(command: Sequence[str], endpoint: ReplicaEndpoint) -> float:
+    """Run the command in the replica, and return the number on the last line of its output.
+
+    The exit code is ignored, since `pgrep -c` and `grep -c` fail when they count nothing.
+    """
     lines = endpoint.run_command(command, REPLICA_S).decode(errors="replace").strip().splitlines()
-    return _amount(lines[-1] if lines else None, "the last line of its command's output")
+    return _parse_amount(lines[-1] if lines else None, "the last line of its command's output")
 
 
 def _of_workers(workers: Sequence[RqWorker], endpoint: ReplicaEndpoint) -> float:

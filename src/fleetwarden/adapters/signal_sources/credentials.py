@@ -32,6 +32,7 @@ class Credentials:
         return str(self._folder / name) if name else None
 
     def secret(self, name: str) -> str | None:
+        """Read the secret in the named file, or return None if no file is named. Raises Retryable."""
         if not name:
             return None
         read = read_token if name == self._spec.bearer_file else read_secret
@@ -41,7 +42,7 @@ class Credentials:
             raise Retryable(f"{self._spec.name} cannot be queried: {error}") from error
 
     def certificates_state(self) -> tuple[int, ...]:
-        """It changes when a certificate file does."""
+        """Return the modification times of the certificate files, so that a caller can detect a change."""
         names = (self._spec.ca_file, self._spec.cert_file, self._spec.key_file)
         return tuple((self._folder / name).stat().st_mtime_ns for name in names if name)
 

@@ -29,13 +29,16 @@ class Client(Protocol):
     """Thread-safe, and read-only."""
 
     def measure(self, lookup: Lookup) -> float:
-        """Raises NotFound if the server has no such number, and Retryable if it cannot be queried."""
+        """Query the server for the number that the lookup names.
+
+        Raises NotFound if the server has no such number, and Retryable if it cannot be queried.
+        """
 
     def close(self) -> None: ...
 
 
 def library_problem(spec: SourceSpec) -> str:
-    """Why the source's client library cannot be used, or ""."""
+    """Return the reason why the source's client library cannot be used, or ""."""
     for start, (module, extra) in _LIBRARIES.items():
         if spec.url.startswith(start) and importlib.util.find_spec(module) is None:
             return f"{spec.name} needs the library {module}: pip install 'fleetwarden[{extra}]', then restart the plane"
@@ -43,7 +46,10 @@ def library_problem(spec: SourceSpec) -> str:
 
 
 class DirectSource(BatchedSource[tuple[Micros, float | NotFound]]):
-    """`now` is the store's time, by which a sample is dated before its read begins."""
+    """A signal source that queries a broker, database or JSON endpoint for one number per signal.
+
+    `now` returns the store's time, by which a sample is dated before its read begins.
+    """
 
     def __init__(self, spec: SourceSpec, folder: Path, now: Callable[[], Micros], *, among: int = 1) -> None:
         super().__init__(spec.name, among=among)
@@ -57,7 +63,7 @@ class DirectSource(BatchedSource[tuple[Micros, float | NotFound]]):
             self._client.close()
 
     def rq_workers(self) -> Sequence[RqWorker]:
-        """Raises Retryable."""
+        """Return the RQ workers that are registered on this Redis server. Raises Retryable."""
         if (read := getattr(self._client, "rq_workers", None)) is None:
             raise Retryable(self._problem or f"{self.name} is not a Redis server")
         return list(read())
@@ -83,10 +89,10 @@ class DirectSource(BatchedSource[tuple[Micros, float | NotFound]]):
         response: tuple[Micros, float | NotFound],
         validator: ResponseValidator | None,
     ) -> tuple[dict[Pair, Reading], str]:
-        found = {pair: self._reading(pair, definition, *response) for pair in pairs}
+        found = {pair: self._to_reading(pair, definition, *response) for pair in pairs}
         return found if validator is None else validator.validated(definition, validator.digest(definition), found), ""
 
-    def _reading(self, pair: Pair, definition: Definition, at: Micros, value: float | NotFound) -> Reading:
+    def _to_reading(self, pair: Pair, definition: Definition, at: Micros, value: float | NotFound) -> Reading:
         if isinstance(value, NotFound):
             reason = value.message[:300]
             return NoSample(
@@ -105,7 +111,7 @@ class DirectSource(BatchedSource[tuple[Micros, float | NotFound]]):
 
 
 def _client(spec: SourceSpec, folder: Path) -> Client:
-    """Libraries are imported on first use."""
+    """Create the client for the source's type. Its library is imported on first use."""
     if spec.type is SourceType.REDIS:
         return RedisQueues(spec, folder)
     if spec.url.startswith("amqp"):

@@ -28,20 +28,25 @@ class Page(NamedTuple):
 
 
 def parse_page(body: bytes, names: Collection[str], at_s: float) -> Page:
-    """Only the lines of these metrics are parsed, since a whole page would take ten times as long. Raises Retryable."""
+    """Parse the named metrics from a metrics page. Raises Retryable.
+
+    Other lines are skipped, since parsing a whole page would take ten times as long.
+    """
     body, series, counters = b"\n" + body, {}, set()
     for name in names:
         lines = [line for line in _lines(body, name) if line[len(name) : len(name) + 1] in ("{", " ", "\t")]
         if len(lines) > SERIES_MAX:
             raise Retryable(f"{name} has more than {SERIES_MAX:,} series")
-        if not lines and not (name.endswith("_total") and _type(body, name)):  # a counter has no series before its use
+        if not lines and not (
+            name.endswith("_total") and _declared_type(body, name)
+        ):  # a counter has no series before its use
             continue
         try:
             families = text_fd_to_metric_families(iter(lines))  # type: ignore[arg-type]
             series[name] = {frozenset(each.labels.items()): each.value for one in families for each in one.samples}
         except (ValueError, IndexError) as error:
             raise Retryable(f"a line of {name} is not in Prometheus's text format") from error
-        if (kind := _type(body, name)) in ("counter", "histogram", "summary") or (
+        if (kind := _declared_type(body, name)) in ("counter", "histogram", "summary") or (
             kind != "gauge" and name.endswith("_total")
         ):
             counters |= {name} if kind == "counter" or _SUFFIX.search(name) else set()  # a quantile is no counter
@@ -55,7 +60,7 @@ def _lines(body: bytes, beginning: str) -> Iterator[str]:
         yield body[start + 1 : end].decode(errors="replace")
 
 
-def _type(body: bytes, name: str) -> str:
+def _declared_type(body: bytes, name: str) -> str:
     """The declared type of a metric or of its family, or ""."""
     lines = (line for each in dict.fromkeys((name, _SUFFIX.sub("", name))) for line in _lines(body, f"# TYPE {each} "))
     return next(lines, "").rpartition(" ")[2].strip()
@@ -84,14 +89,14 @@ class PageHistory:
         self._pages.append((page, totals))
 
     def value(self, scrape: Scrape) -> float:
-        """The signal's value on the latest page. Raises NotFound with the reason if it has none."""
+        """Return the signal's value on the latest page. Raises NotFound with the reason if it is missing."""
         page = self._pages[-1][0]
         metrics = next((each for each in scrape.choices if all(one.name in page.series for one in each)), None)
         if metrics is None:
             raise NotFound(f"its page has no {scrape.text}")
-        return sum(self._of_metric(metric, scrape) for metric in metrics)
+        return sum(self._metric_value(metric, scrape) for metric in metrics)
 
-    def _of_metric(self, metric: Metric, scrape: Scrape) -> float:
+    def _metric_value(self, metric: Metric, scrape: Scrape) -> float:
         page = self._pages[-1][0]
         found = {
             labels: value for labels, value in page.series[metric.name].items() if labels.issuperset(metric.labels)
@@ -106,7 +111,10 @@ class PageHistory:
         return sum(found.values()) / (len(found) if scrape.averaged else 1)
 
     def _rate(self, name: str, series: Series, range_s: float) -> float:
-        """Per second, since the latest page that is a whole range old, or else since the oldest."""
+        """Return a counter's increase per second.
+
+        The rate is measured since the latest page that is at least `range_s` old, or else since the oldest page.
+        """
         page, risen = self._pages[-1]
         old_enough = (each for each in reversed(self._pages) if page.at_s - each[0].at_s >= range_s)
         earlier, risen_then = next(old_enough, self._pages[0])
@@ -117,7 +125,10 @@ class PageHistory:
 
 
 def _increase(before: float | None, value: float) -> float:
-    """A counter that has fallen, or is new, has counted from zero. An invalid value adds nothing."""
+    """Return a counter's increase between two readings.
+
+    A counter that has fallen, or is new, has counted from zero. An invalid value adds nothing.
+    """
     if value_problem(value) or (before is not None and value_problem(before)):
         return 0.0
     return value if before is None or value < before else value - before

@@ -26,7 +26,7 @@ class HttpClient:
     def fetch(
         self, path: str, form: Mapping[str, str] | None = None, *, within_s: float, bytes_max: int
     ) -> tuple[int, bytes]:
-        """GET a path, or POST a form to it: the status and the whole body.  Raises Retryable with what went wrong."""
+        """GET a path, or POST a form to it, and return the status and the whole body. Raises Retryable."""
         name, end = self._spec.name, time.monotonic() + within_s
         late = f"{name} did not respond within {within_s:g} s"
         try:
@@ -34,7 +34,7 @@ class HttpClient:
                 "GET" if form is None else "POST",
                 f"{self._spec.url}{path}",
                 data=form,
-                headers=dict(self._spec.headers) | self._authorization(),
+                headers=dict(self._spec.headers) | self._auth_headers(),
                 timeout=within_s,
             )
             with request as response:
@@ -66,7 +66,7 @@ class HttpClient:
                 self._client_of = state
             return self._client
 
-    def _authorization(self) -> dict[str, str]:
+    def _auth_headers(self) -> dict[str, str]:
         if (token := self._credentials.secret(self._spec.bearer_file)) is not None:
             return {"Authorization": f"Bearer {token}"}
         if (password := self._credentials.secret(self._spec.password_file)) is not None:

@@ -27,13 +27,13 @@ class JsonDocuments:
         self._http = HttpClient(spec, folder)
 
     def measure(self, lookup: Lookup) -> float:
-        document = self._get(lookup.within)
-        return _sum([self._number(document, name) for name in lookup.names])
+        document = self._get_json(lookup.within)
+        return _sum_unless_negative([self._number_at(document, name) for name in lookup.names])
 
     def close(self) -> None:
         self._http.close()
 
-    def _get(self, path: str) -> JsonValue:
+    def _get_json(self, path: str) -> JsonValue:
         status, body = self._http.fetch(path, within_s=QUERY_S, bytes_max=BYTES_MAX)
         if status == 404:
             raise NotFound(f"{self._spec.name} has nothing at {path.partition('?')[0] or 'its URL'} (HTTP 404)")
@@ -45,7 +45,7 @@ class JsonDocuments:
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise Retryable(f"{self._spec.name} did not respond with JSON: {error}"[:300]) from error
 
-    def _number(self, document: JsonValue, path: str) -> float:
+    def _number_at(self, document: JsonValue, path: str) -> float:
         try:
             value = value_at(document, path)
         except KeyError as error:
@@ -68,7 +68,7 @@ class RabbitMqManagement(JsonDocuments):
 
     def measure(self, lookup: Lookup) -> float:
         pattern = quote(f"^({'|'.join(map(re.escape, lookup.names))})$", safe="")
-        page = self._get(f"{self._queues}?{_LIVE_TOTALS}&name={pattern}")
+        page = self._get_json(f"{self._queues}?{_LIVE_TOTALS}&name={pattern}")
         items = page.get("items") if isinstance(page, dict) else None
         if not isinstance(items, list):
             raise Retryable(f"{self._spec.name} did not respond with a list of queues: is it the management API?")
@@ -76,9 +76,9 @@ class RabbitMqManagement(JsonDocuments):
         if missing := [name for name in lookup.names if name not in queues]:
             raise NotFound(f"{self._spec.name} has no queue {missing[0]} in the virtual host {self._spec.vhost}")
         counts = ("messages_ready", "messages_unacknowledged")
-        return _sum([self._number(queues[name], count) for name in lookup.names for count in counts])
+        return _sum_unless_negative([self._number_at(queues[name], count) for name in lookup.names for count in counts])
 
 
-def _sum(numbers: list[float]) -> float:
-    """A negative part, such as -1 for unknown, must not hide in the sum."""
+def _sum_unless_negative(numbers: list[float]) -> float:
+    """Return the sum, or the lowest number if any is negative, so that -1 for unknown is not hidden."""
     return min(numbers) if min(numbers) < 0 else sum(numbers)

@@ -75,7 +75,7 @@ def expression(definition: Definition, *, counted: bool = False, digest: str = "
     `counted` adds the series count, which aggregation hides. `digest` is echoed with the scrape times.
     """
     selector = definition.age_of or definition.query
-    by = f" by ({_grouping(definition)})" if definition.by else ""
+    by = f" by ({_grouping_labels(definition)})" if definition.by else ""
     times = f"min{by} (timestamp({selector}))"
     end = "\n" if "#" in definition.query else ""  # a comment must not swallow what follows the query
     parts = [(definition.query + end, "value"), (_echoing(times, digest), "at")]
@@ -84,15 +84,19 @@ def expression(definition: Definition, *, counted: bool = False, digest: str = "
     return _marked(parts)
 
 
-def _grouping(definition: Definition) -> str:
-    """Namesakes in different places each need their own scrape time and count."""
+def _grouping_labels(definition: Definition) -> str:
+    """Return the labels to group by, which keep same-named services in different places apart.
+
+    Each of them needs its own scrape time and count.
+    """
     return ", ".join(dict.fromkeys((definition.by, *PLACE_LABELS)))
 
 
 def _live_expression(definition: Definition, digest: str = "") -> str | None:
-    """`expression` without series that have ended, or None if the query does not read the metric that dates it.
+    """Build the query of `expression` without the series that have ended.
 
-    A series without a staleness marker keeps answering for the whole lookback period.
+    A series without a staleness marker keeps appearing for the whole lookback period. Return None if the query does not
+    read the metric that gives its scrape time.
     """
     selector = definition.age_of or definition.query
     metric, fresh = selector.partition("{")[0].strip(), f"> time() - {definition.max_age_s:g}"
@@ -103,7 +107,7 @@ def _live_expression(definition: Definition, digest: str = "") -> str | None:
         instant = token["metric"] == metric and not token["modifier"]  # a range loses ended series by itself
         return f"({token[0]} and timestamp({token[0]}) {fresh})" if instant else token[0]
 
-    times = f"by ({_grouping(definition) if definition.by else ''}) (timestamp({selector}) {fresh})"
+    times = f"by ({_grouping_labels(definition) if definition.by else ''}) (timestamp({selector}) {fresh})"
     value = _TOKEN.sub(filtered, definition.query) + "\n"
     return _marked([(value, "value"), (_echoing(f"min {times}", digest), "at"), (f"count {times}", "count")])
 
@@ -171,15 +175,15 @@ class PrometheusSource(BatchedSource[_Response]):
         return ask
 
     def _query(self, query: str) -> _Response:
-        """One instant query, bounded in time as a whole and in bytes.  Raises Retryable with what went wrong."""
+        """Run one instant query, limited in total time and in bytes. Raises Retryable."""
         form = {"query": query, "timeout": f"{QUERY_S:g}s"}
-        return self._decoded(*self.fetch("/api/v1/query", form, within_s=QUERY_S))
+        return self._decode_response(*self.fetch("/api/v1/query", form, within_s=QUERY_S))
 
     def fetch(self, path: str, form: Mapping[str, str], *, within_s: float) -> tuple[int, bytes]:
-        """POST one form: the status and the whole body.  Raises Retryable with what went wrong."""
+        """POST a form, and return the status and the whole body. Raises Retryable."""
         return self._http.fetch(path, form, within_s=within_s, bytes_max=ANSWER_BYTES_MAX)
 
-    def _decoded(self, status: int, body: bytes) -> _Response:
+    def _decode_response(self, status: int, body: bytes) -> _Response:
         try:
             response = _ANSWER.decode(body)
         except msgspec.MsgspecError as error:
@@ -282,8 +286,11 @@ def _number(entry: _Series) -> float:
         return math.nan
 
 
-def _count(series: Sequence[_Series], values: Sequence[_Series], *, mean: bool) -> int:
-    """The number of series behind the values. A mean leaves out replicas without a value, such as a first scrape."""
+def _count_series(series: Sequence[_Series], values: Sequence[_Series], *, mean: bool) -> int:
+    """Return the number of series behind the values.
+
+    A mean leaves out replicas without a value, as at their first scrape.
+    """
     counts = [_number(entry) for entry in series if entry.metric.get(MARK) == "count"]
     if not counts:
         return len(values)
@@ -293,7 +300,7 @@ def _count(series: Sequence[_Series], values: Sequence[_Series], *, mean: bool) 
 
 
 def _reading(definition: Definition, pair: Pair, series: Sequence[_Series], source: str) -> Reading:
-    """Combine the series of one service."""
+    """Combine the series of one service into a single reading."""
     values = list(filter(_is_value, series))
     if not values:
         return no_sample(pair, SampleFault.MISSING, "the query has no result", source)
@@ -319,6 +326,6 @@ def _reading(definition: Definition, pair: Pair, series: Sequence[_Series], sour
         scope=definition.scope,
         observed_at=from_wall(int(min(times) * SECOND)),
         version="+".join(sorted(known)[:4]),  # a mix matches no version, which blocks scaling down
-        series=_count(series, values, mean=mean),
+        series=_count_series(series, values, mean=mean),
         by_version={version: sum(own) / (len(own) if mean else 1) for version, own in known.items()},
     )

@@ -85,10 +85,10 @@ def read_span(
     found = _Found(span.count)
     for first in range(0, span.count, POINTS_A_PART):
         last = min(first + POINTS_A_PART, span.count) - 1
-        answer = _query(source, query, span, first, last)
+        answer = _query_range(source, query, span, first, last)
         if by and owners is not None:
             answer.data.result = owned(answer.data.result, by, service, owners)
-        _take(answer, span, found)
+        _collect_points(answer, span, found)
         progress((last + 1) / span.count)
     notes = [f"{source.name} warns: {warning[:200]}" for warning in sorted(found.warnings)[:3]]
     if not dated:
@@ -99,7 +99,7 @@ def read_span(
     return *_samples(found, span, definition, dated=dated), notes
 
 
-def _query(source: PrometheusSource, query: str, span: Span, first: int, last: int) -> _Response:
+def _query_range(source: PrometheusSource, query: str, span: Span, first: int, last: int) -> _Response:
     form = {
         "query": query,
         "start": f"{span.at(first) / SECOND:.3f}",
@@ -118,7 +118,7 @@ def _query(source: PrometheusSource, query: str, span: Span, first: int, last: i
     return response
 
 
-def _take(answer: _Response, span: Span, found: _Found) -> None:
+def _collect_points(answer: _Response, span: Span, found: _Found) -> None:
     found.warnings |= {*answer.warnings, *(["the response is partial"] if answer.partial else [])}
     valued = sum(entry.metric.get(MARK) != "at" for entry in answer.data.result)
     if valued > SERIES_MAX:
@@ -169,6 +169,6 @@ def _number(text: str) -> float:
 
 
 def known_ends(columns: Mapping[str, Sequence[float]], count: int) -> tuple[int, int]:
-    """The first and the last moment at which any signal has a sample; (0, -1) if none has."""
+    """Return the first and last index at which any signal has a sample, or (0, -1) without samples."""
     known = [place for place in range(count) if any(not math.isnan(column[place]) for column in columns.values())]
     return (known[0], known[-1]) if known else (0, -1)

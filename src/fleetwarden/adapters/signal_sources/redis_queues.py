@@ -56,10 +56,16 @@ class RedisQueues:
 
     def measure(self, lookup: Lookup) -> float:
         try:
-            client = self._connected()
+            client = self._shared_client()
             if lookup.form == "stream":
-                return sum(_stream(client, name, lookup.within) for name in lookup.names)
-            counters = {"list": _collections, "celery": _celery, "rq": _rq, "sidekiq": _sidekiq, "bullmq": _bullmq}
+                return sum(_count_stream_backlog(client, name, lookup.within) for name in lookup.names)
+            counters = {
+                "list": _count_collection_items,
+                "celery": _count_celery_tasks,
+                "rq": _count_rq_jobs,
+                "sidekiq": _count_sidekiq_jobs,
+                "bullmq": _count_bullmq_jobs,
+            }
             return counters[lookup.form](client, lookup.names)
         except (redis.RedisError, OSError, ValueError) as error:
             raise failure(self._spec.name, error) from error
@@ -67,10 +73,10 @@ class RedisQueues:
     def rq_workers(self) -> list[RqWorker]:
         """Return the workers of all queues, since a replica may serve others than its signal's. Raises Retryable."""
         try:
-            client = self._connected()
-            [keys] = _at_once(client, [("SMEMBERS", "rq:workers")])
+            client = self._shared_client()
+            [keys] = _run_transaction(client, [("SMEMBERS", "rq:workers")])
             fields = ("birth", "hostname", "pid", "state", "current_job")
-            records = _at_once(client, [("HMGET", key, *fields) for key in keys])
+            records = _run_transaction(client, [("HMGET", key, *fields) for key in keys])
             latest = {  # the record of a killed worker stays for minutes, and its successor may have its pid
                 (host, pid): RqWorker(host.decode(), int(pid), has_job=state == b"busy" or bool(job))
                 for _, host, pid, state, job in sorted(records, key=lambda record: record[0] or b"")
@@ -86,7 +92,7 @@ class RedisQueues:
         if client is not None:
             client.close()
 
-    def _connected(self) -> redis.Redis:
+    def _shared_client(self) -> redis.Redis:
         """The shared client, rebuilt when its password or certificates have changed."""
         spec, files, url = self._spec, self._credentials, urlsplit(self._spec.url)
         password = files.secret(spec.password_file)
@@ -114,39 +120,39 @@ class RedisQueues:
             return self._client
 
 
-def _at_once(client: redis.Redis, commands: Sequence[Sequence[object]]) -> list[Any]:
-    """One transaction, so that a job that moves between two keys is counted once."""
+def _run_transaction(client: redis.Redis, commands: Sequence[Sequence[object]]) -> list[Any]:
+    """Run the commands in one transaction, so that a job that moves between two keys is counted once."""
     with client.pipeline(transaction=True) as pipeline:
         for command in commands:
             pipeline.execute_command(*command)  # type: ignore[no-untyped-call]
         return pipeline.execute()
 
 
-def _collections(client: redis.Redis, keys: Sequence[str]) -> int:
+def _count_collection_items(client: redis.Redis, keys: Sequence[str]) -> int:
     commands = []
-    for key, kind in zip(keys, _at_once(client, [("TYPE", key) for key in keys]), strict=True):
+    for key, kind in zip(keys, _run_transaction(client, [("TYPE", key) for key in keys]), strict=True):
         if kind not in _SIZE:
             raise NotFound(f"{key} is a {kind.decode()}; list counts lists, sets, sorted sets and hashes")
         commands.append((_SIZE[kind], key))
-    return int(sum(_at_once(client, commands)))
+    return int(sum(_run_transaction(client, commands)))
 
 
-def _rq(client: redis.Redis, queues: Sequence[str]) -> int:
-    """Queued, being handed over, started, and scheduled for a time that has come."""
+def _count_rq_jobs(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Count the RQ jobs that are queued, being handed over, started, or scheduled and now due."""
     commands: list[Sequence[object]] = []
     for name in queues:
         commands += [("LLEN", f"rq:queue:{name}"), ("LLEN", f"rq:queue:{name}:intermediate")]
         commands += [("ZCARD", f"rq:wip:{name}"), ("ZCOUNT", f"rq:scheduled:{name}", 0, time.time())]
-    return int(sum(_at_once(client, commands)))
+    return int(sum(_run_transaction(client, commands)))
 
 
-def _sidekiq(client: redis.Redis, queues: Sequence[str]) -> int:
-    """Enqueued, in a process's last heartbeat, or scheduled or retried for a time that has come."""
-    [processes], now, timed = _at_once(client, [("SMEMBERS", "processes")]), time.time(), ("schedule", "retry")
+def _count_sidekiq_jobs(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Count the Sidekiq jobs that are enqueued, in a process's last heartbeat, or due to run or retry."""
+    [processes], now, timed = _run_transaction(client, [("SMEMBERS", "processes")]), time.time(), ("schedule", "retry")
     sizes = [*(("LLEN", f"queue:{name}") for name in queues), *(("ZCOUNT", key, "-inf", now) for key in timed)]
     due = [("ZRANGEBYSCORE", key, "-inf", now, "LIMIT", 0, ENTRIES_MAX) for key in timed]
     running = [("HVALS", process + key) for process in processes for key in (b":work", b":workers")]  # by version
-    results = _at_once(client, [*sizes, *due, *running])
+    results = _run_transaction(client, [*sizes, *due, *running])
     counts, entries = results[: len(sizes)], results[len(sizes) :]
     unread = sum(counts) - sum(map(len, entries[: len(due)]))
     return int(unread + sum(_is_sidekiq_job_of(entry, queues) for found in entries for entry in found))
@@ -159,21 +165,21 @@ def _is_sidekiq_job_of(entry: bytes, queues: Sequence[str]) -> bool:
         return True
 
 
-def _bullmq(client: redis.Redis, queues: Sequence[str]) -> int:
-    """Active, and unless the queue is paused: waiting, prioritized, and delayed to a time that has come."""
+def _count_bullmq_jobs(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Count the active BullMQ jobs and, unless paused, the waiting, prioritized and due delayed jobs."""
     total, now = 0, (int(time.time() * 1000) + 1) * _BULLMQ_TICKS_PER_MS - 1
     for key in (name if ":" in name else f"bull:{name}" for name in queues):
         commands: list[Sequence[object]] = [("HEXISTS", f"{key}:meta", "paused"), ("LLEN", f"{key}:active")]
         commands += [("LLEN", f"{key}:wait"), ("ZCARD", f"{key}:prioritized"), ("ZCOUNT", f"{key}:delayed", 0, now)]
-        paused, active, *due = _at_once(client, commands)
+        paused, active, *due = _run_transaction(client, commands)
         total += active + (0 if paused else sum(due))
     return total
 
 
-def _celery(client: redis.Redis, queues: Sequence[str]) -> int:
-    """Waiting at any priority, or delivered and not acknowledged, unless its ETA is still to come.
+def _count_celery_tasks(client: redis.Redis, queues: Sequence[str]) -> int:
+    """Count the Celery tasks that wait at any priority or are unacknowledged, except for future ETAs.
 
-    All queues share one hash for the latter. It has the same `global_keyprefix` as they do, if any.
+    All queues share one hash of unacknowledged tasks, which has the same `global_keyprefix` as they do, if any.
     """
     lists = [f"{name}{priority}" for name in queues for priority in _CELERY_PRIORITIES]
     named: dict[str, list[str]] = {}  # by each possible hash, the queues' names without its prefix
@@ -181,16 +187,25 @@ def _celery(client: redis.Redis, queues: Sequence[str]) -> int:
         for end in (0, *(found.end() for found in _PREFIX_END.finditer(name))):
             named.setdefault(f"{name[:end]}{_CELERY_UNACKED}", []).append(name[end:])
     keys = [*lists, *named]
-    sizes = dict(zip(keys, _at_once(client, [("HLEN" if key in named else "LLEN", key) for key in keys]), strict=True))
+    sizes = dict(
+        zip(keys, _run_transaction(client, [("HLEN" if key in named else "LLEN", key) for key in keys]), strict=True)
+    )
     read = [key for key, size in sizes.items() if size <= ENTRIES_MAX]
-    results = _at_once(client, [("HVALS", key) if key in named else ("LRANGE", key, 0, ENTRIES_MAX) for key in read])
+    results = _run_transaction(
+        client, [("HVALS", key) if key in named else ("LRANGE", key, 0, ENTRIES_MAX) for key in read]
+    )
     for key, entries in zip(read, results, strict=True):
-        sizes[key] = sum(_may_belong(entry, named[key]) if key in named else _is_due(entry) for entry in entries)
+        sizes[key] = sum(
+            _may_be_due_in_queues(entry, named[key]) if key in named else _is_due(entry) for entry in entries
+        )
     return int(sum(sizes.values()))
 
 
-def _may_belong(entry: bytes, queues: Sequence[str]) -> bool:
-    """An entry is [message, exchange, routing key]. Only the default exchange's key is known to be a queue."""
+def _may_be_due_in_queues(entry: bytes, queues: Sequence[str]) -> bool:
+    """Whether an unacknowledged Celery task is due and may belong to one of the queues.
+
+    An entry is [message, exchange, routing key]. Only the default exchange's key is known to be a queue.
+    """
     try:
         message, exchange, key = msgspec.json.decode(entry, type=tuple[msgspec.Raw, str | None, str | None])
     except msgspec.MsgspecError:
@@ -206,9 +221,9 @@ def _is_due(message: bytes | msgspec.Raw) -> bool:
     return eta is None or eta.tzinfo is None or eta.timestamp() <= time.time()
 
 
-def _stream(client: redis.Redis, stream: str, group: str) -> int:
-    """The entries that the group has not acknowledged. Until the group exists, all of them wait."""
-    [length] = _at_once(client, [("XLEN", stream)])
+def _count_stream_backlog(client: redis.Redis, stream: str, group: str) -> int:
+    """Count the stream entries that the group has not acknowledged: all, until the group exists."""
+    [length] = _run_transaction(client, [("XLEN", stream)])
     groups: Any = client.xinfo_groups(stream) if length and group else ()
     info = next((entry for entry in groups if entry["name"] == group.encode()), None)
     if info is None:

@@ -63,7 +63,10 @@ class PageTarget:
 
 
 class ReplicaSignals:
-    """`sources` are by the name of the substrate. `now` is the store's time. Thread-safe."""
+    """A thread-safe signal source that scrapes the metrics page of each ready replica.
+
+    `sources` is keyed by substrate name. `now` returns the store's time.
+    """
 
     def __init__(
         self,
@@ -93,7 +96,7 @@ class ReplicaSignals:
         wait(awaited, timeout=within_s)
         with self._lock:
             return {
-                pair: self._reading(pair, definition, targets[pair])
+                pair: self._aggregate_replicas(pair, definition, targets[pair])
                 if targets[pair]
                 else no_sample(pair, SampleFault.MISSING, problems.get(pair.service, "no replica is ready"), REPLICAS)
                 for pair, definition in pairs.items()
@@ -146,7 +149,7 @@ class ReplicaSignals:
                 if page is not None:
                     target.history.add(page)
 
-    def _reading(
+    def _aggregate_replicas(
         self, pair: Pair, definition: Definition, found: Sequence[tuple[ReplicaEndpoint, PageTarget]]
     ) -> Reading:
         scrape, now_s = _scrape_of(definition), self._monotonic()

@@ -33,7 +33,7 @@ class SequentialProvider:
 
     def signal_values(self, pairs: Sequence[Pair], at: Micros) -> Mapping[Pair, Reading]:
         """See ScalingSignalProvider. Raises Retryable only if every queried pair failed."""
-        ordered = self._in_turn(pairs)
+        ordered = self._rotate_pairs(pairs)
         until = self._monotonic() + BATCH_S
         readings: dict[Pair, Reading] = {}
         failed = 0
@@ -53,7 +53,7 @@ class SequentialProvider:
             raise Retryable(f"{self.name} failed for every signal: {first.reason}")
         return readings
 
-    def _in_turn(self, pairs: Sequence[Pair]) -> list[Pair]:
+    def _rotate_pairs(self, pairs: Sequence[Pair]) -> list[Pair]:
         with self._lock:
             first = self._from
         places = {pair: number for number, pair in enumerate(pairs)}

@@ -22,14 +22,14 @@ Rows = Sequence[Sequence[object]]
 
 
 class SqlQueries:
-    """Each query has a connection of its own, so no lock or setting outlives it."""
+    """A client that runs each SQL query on its own connection, so that no lock or setting outlives it."""
 
     def __init__(self, spec: SourceSpec, folder: Path) -> None:
         self._spec = spec
         self._folder = folder
 
     def measure(self, lookup: Lookup) -> float:
-        rows = (self._sqlite if self._spec.url.startswith(_SQLITE) else self._postgresql)(lookup.names[0])
+        rows = (self._query_sqlite if self._spec.url.startswith(_SQLITE) else self._query_postgresql)(lookup.names[0])
         match rows:
             case [[int() | float() | Decimal() as number]] if not isinstance(number, bool):
                 return float(number)
@@ -38,9 +38,9 @@ class SqlQueries:
         raise NotFound("the query must return one row with one number")
 
     def close(self) -> None:
-        """No connection is kept."""
+        """Do nothing, because no connection is kept open."""
 
-    def _sqlite(self, query: str) -> Rows:
+    def _query_sqlite(self, query: str) -> Rows:
         file, end = (self._folder / self._spec.url.removeprefix(_SQLITE)).absolute(), time.monotonic() + QUERY_S
         try:
             with closing(sqlite3.connect(f"{file.as_uri()}?mode=ro", uri=True, timeout=QUERY_S)) as connection:
@@ -52,8 +52,11 @@ class SqlQueries:
         except sqlite3.Error as error:
             raise failure(self._spec.name, error) from error
 
-    def _postgresql(self, query: str) -> Rows:
-        """A cursor's declaration takes a single SELECT, and sends no more rows than are fetched."""
+    def _query_postgresql(self, query: str) -> Rows:
+        """Run the query in a read-only PostgreSQL transaction, and return at most two rows.
+
+        A server-side cursor accepts only a single SELECT, and sends no more rows than are fetched.
+        """
         spec, files = self._spec, Credentials(self._spec, self._folder)
         try:
             connection = psycopg.connect(

@@ -31,7 +31,7 @@ _VALUES: Mapping[str, Callable[[ReplicaUsage], float | None]] = {
 
 
 class UsageSignals:
-    """`sources`: by the name of the substrate."""
+    """The source of the CPU and memory signals. `sources` is keyed by substrate name."""
 
     def __init__(self, configuration: ConfigurationSource, sources: Mapping[str, UsageSource]) -> None:
         self._configuration = configuration
@@ -39,7 +39,7 @@ class UsageSignals:
         self._recent: dict[str, tuple[float, Usage]] = {}  # of the services that are polled, with the monotonic time
 
     def read(self, pairs: Collection[Pair]) -> dict[Pair, Reading]:
-        """One call per substrate.  A substrate that fails affects only its own services."""
+        """Read the usage signals with one call per substrate. A failure affects only its own services."""
         fleet = self._configuration.current().fleet.services
         now_s = time.monotonic()
         recent = {name: each for name, each in self._recent.items() if now_s - each[0] < WINDOW_S_MIN}
@@ -53,10 +53,10 @@ class UsageSignals:
                     measured |= {service.name: Usage(problem=str(error)) for service in own}
         polled = (each.name for each in services if each.scaling is not None and each.scaling.poll_s)
         self._recent = recent | {name: (now_s, measured[name]) for name in polled if name in measured}
-        return {pair: _reading(pair, measured.get(pair.service)) for pair in pairs}
+        return {pair: _usage_to_reading(pair, measured.get(pair.service)) for pair in pairs}
 
 
-def _reading(pair: Pair, usage: Usage | None) -> Reading:
+def _usage_to_reading(pair: Pair, usage: Usage | None) -> Reading:
     none = partial(NoSample, service=pair.service, signal=pair.signal, source=LOCAL)
     if usage is None:
         reason = f"signals.yml does not declare {pair.signal} for {pair.service}, and no substrate measures it"

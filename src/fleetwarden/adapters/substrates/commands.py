@@ -20,6 +20,7 @@ class Placeholders:
         self.available = available
 
     def check(self, field: str, node: Node, value: str | None) -> None:
+        """Report each placeholder in the value that is unknown or refers to something undeclared."""
         for name in placeholders(value) if value else ():
             if name not in self.known:
                 known = ", ".join(f"{{{placeholder}}}" for placeholder in self.known)
@@ -35,7 +36,7 @@ class Placeholders:
 
 
 def read_command(findings: Findings, field: str, node: Node) -> tuple[str, ...] | None:
-    """A command as a list, or as a string that is split like a shell's words. No shell runs it."""
+    """Parse a command, given as a list or as a string that is split into words. No shell runs it."""
     if not isinstance(node.value, str):
         return texts(findings, field, node)
     if (line := text(findings, field, node, lines=True)) is None:

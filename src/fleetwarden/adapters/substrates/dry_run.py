@@ -42,10 +42,10 @@ class DryRunActuator:
             return Outcome(ok=False, dry_run=True, code="unsupported_kind", detail=refused)
         if self._clock.monotonic() >= call.deadline:
             raise NotCalled(f"the deadline of {call.request.kind} {call.service.name} has passed")
-        return Outcome(ok=True, dry_run=True, detail=_would(call.request, call.service, call.observed))
+        return Outcome(ok=True, dry_run=True, detail=_describe_action(call.request, call.service, call.observed))
 
 
-def _would(request: ActionRequest, service: Service, observed: ObservedService | None) -> str:
+def _describe_action(request: ActionRequest, service: Service, observed: ObservedService | None) -> str:
     name, params = service.name, request.params
     seen = "" if observed is None else f" (now {observed.ready} of {observed.total} ready)"
     match request.kind:

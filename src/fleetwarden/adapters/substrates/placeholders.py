@@ -20,7 +20,7 @@ def placeholders(text: str) -> tuple[str, ...]:
 
 
 def expand(text: str, values: Mapping[str, str | int]) -> str:
-    """`text` with every placeholder filled.  Raises KeyError for one that `values` does not hold."""
+    """Fill every placeholder in `text`. Raises KeyError for a placeholder that is not in `values`."""
     if "{" not in text:
         return text
 

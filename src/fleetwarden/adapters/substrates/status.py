@@ -13,7 +13,7 @@ def roll_up(
 ) -> tuple[ServiceStatus, str]:
     """Derive a service's status from the instances in its `total` slots. `wanted` is the desired count."""
     if total == 0:
-        return _empty(wanted, presence)
+        return _status_without_replicas(wanted, presence)
     states = [instance.status for instance in instances]
     ready = states.count(InstanceStatus.UP)
     detail = describe_replicas(
@@ -28,7 +28,7 @@ def roll_up(
     return ServiceStatus.DOWN, detail
 
 
-def _empty(wanted: int, presence: Presence) -> tuple[ServiceStatus, str]:
+def _status_without_replicas(wanted: int, presence: Presence) -> tuple[ServiceStatus, str]:
     match presence:
         case Presence.STARTED:
             return ServiceStatus.UP, "scaled to zero"

@@ -19,7 +19,10 @@ POLL_S = 0.1
 
 
 def run_to_end(stepper: Stepper, call: ActuationCall, clock: Clock, *, reserve_s: float = 0.0) -> Outcome:
-    """Halts `reserve_s` before the deadline, which leaves time to restore a replica. Raises NotCalled."""
+    """Run every step of a rollout within this call, and return the outcome. Raises NotCalled.
+
+    The rollout halts `reserve_s` before the deadline, which leaves time to restore a replica.
+    """
     rollout = steps.begun(call.request)
     while True:
         left_s = call.deadline - clock.monotonic()

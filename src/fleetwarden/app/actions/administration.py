@@ -114,7 +114,7 @@ class Administration(FreezeOperations):
         return self._store.transact("put_override", run)
 
     def delete_override(self, caller: Caller, name: str) -> None:
-        """Raises NotFound."""
+        """Delete a policy override and journal the removal. Raises NotFound."""
         require(caller, Role.ADMIN)
 
         def run(tx: Tx) -> None:
@@ -179,7 +179,7 @@ class Administration(FreezeOperations):
         return {**made, "secret": secret}
 
     def rotate_token(self, caller: Caller, name: str, *, overlap_s: float, for_s: float | None) -> serializers.Item:
-        """A new secret for a token, see `rotation.rotate`."""
+        """Give a token a new secret; see `rotation.rotate`."""
         rotated = rotate(self._store, caller, name, overlap_s=overlap_s, for_s=for_s)
         self._record_tokens()
         return rotated

@@ -30,9 +30,10 @@ class NotExecuted(Conflict):
 
 
 class ApprovalOperations:
-    """`before_grant` withdraws votes that must no longer count. `person_named` maps a recorded name to its person.
+    """The operations on approvals, with role checks.
 
-    `store_answers` is that of `ProtectionOperations`.
+    `before_grant` withdraws votes that must no longer count. `person_named` maps a recorded name to its person.
+    `store_answers` is `ProtectionOperations.store_answers`.
     """
 
     def __init__(
@@ -59,9 +60,9 @@ class ApprovalOperations:
         try:
             approval = self._approvals.show(parse_id("A", job_id))
         except NotFound, Misconfigured:
-            return self._answer(caller, job_id, decision, reason)
+            return self._cast_vote(caller, job_id, decision, reason)
         with journaling_refusals(self._store, caller, approval.request.target, f"vote on {approval.id}"):
-            return self._answer(caller, job_id, decision, reason)
+            return self._cast_vote(caller, job_id, decision, reason)
 
     def grant_always(self, caller: Caller, job_id: str, *, reason: object) -> core.Answered:
         """Grant an update, and let later ones go ahead without a copy of the places that it names.
@@ -80,7 +81,7 @@ class ApprovalOperations:
         answered["message"] += f". {more}"
         return answered
 
-    def _answer(self, caller: Caller, job_id: str, decision: object, reason: object) -> core.Answered:
+    def _cast_vote(self, caller: Caller, job_id: str, decision: object, reason: object) -> core.Answered:
         require_somewhere(caller, Role.APPROVER)
         if decision not in ("approved", "denied"):
             raise Misconfigured(f"decision {decision!r} is neither 'approved' nor 'denied'", hint="nothing was decided")
@@ -107,7 +108,10 @@ class ApprovalOperations:
         return {"outcome": cast("core.VoteOutcome", result.value), "message": message, **serializers.approval(approval)}
 
     def _refuse_second_name(self, caller: Caller, approval: ActionApproval) -> None:
-        """A person who was linked while the approval is open must not count under both names."""
+        """Raise Conflict if the caller has already requested or voted on the approval under another name.
+
+        A person who was linked while the approval is open must not count under both names.
+        """
         for name in (approval.request.requested_by, *(vote.by for vote in approval.votes)):
             if name != caller.person and self._person_named(name) == caller.person:
                 raise Conflict(

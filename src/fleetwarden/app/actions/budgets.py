@@ -33,20 +33,30 @@ class Budgets:
         self._configuration = configuration
 
     def in_use(self, caller: Caller, service: str = "") -> list[Budget]:
-        """Return those of one service or of all, the lowest first. Raises Forbidden or StoreUnavailable."""
+        """Return the budgets in use by one service or by all, with the least left first.
+
+        Raises Forbidden or StoreUnavailable.
+        """
         require(caller, Role.VIEWER)
         policy = self._configuration.current().policy
 
         def read(tx: Tx) -> list[Budget]:
             stored = (read_override(each.id, each.rule, active=each.active) for each in tx.overrides.all())
             overrides = [rule for rule in stored if rule is not None]
-            return [each for kind in sorted(ACTUATED_KINDS) for each in _of_kind(tx, policy, overrides, kind, service)]
+            return [
+                each
+                for kind in sorted(ACTUATED_KINDS)
+                for each in _budgets_of_kind(tx, policy, overrides, kind, service)
+            ]
 
         return sorted(dict.fromkeys(self._store.read(read)), key=lambda budget: budget.left)
 
 
-def _of_kind(tx: Tx, policy: Policy, overrides: Sequence[Rule], kind: str, service: str) -> Iterator[Budget]:
-    """Each target's budgets are those of the rule that would decide its latest request again."""
+def _budgets_of_kind(tx: Tx, policy: Policy, overrides: Sequence[Rule], kind: str, service: str) -> Iterator[Budget]:
+    """Yield the rate and blast-radius budgets that actions of this kind have used.
+
+    Each target's budgets are those of the rule that would decide its latest request again.
+    """
     defaults, now = policy.defaults, tx.now()
     rules = [rule for rule in (*overrides, *policy.rules) if rule.kind_glob.matches(kind)]
     limits = [limit for rule in rules for limit in (rule.rate_limit, rule.blast_radius) if limit]

@@ -136,7 +136,7 @@ class ExternalOperations(Component):
         before = self._parts.store.read(lambda tx: tx.decisions.by_key(inner))
         if before is None:
             [admission] = self._parts.gate.admit([request], fence=None)
-            return self._proposed(self._shown(_decided(admission)))
+            return self._proposal_response(self._shown(_decided(admission)))
         then, now = before.request, request
         if (then.digest(), then.reason, then.break_glass) != (now.digest(), now.reason, now.break_glass):
             raise other_body(then)
@@ -144,8 +144,8 @@ class ExternalOperations(Component):
         if newest.verdict is Verdict.DENY and newest.code in POSTPONED and not self._postponed(request):
             again = msgspec.structs.replace(request, key=key)
             [admission] = self._parts.gate.admit([again], fence=None)
-            return self._proposed(self._shown(_decided(admission)))
-        return self._proposed(self._shown(newest.seq))
+            return self._proposal_response(self._shown(_decided(admission)))
+        return self._proposal_response(self._shown(newest.seq))
 
     def _newest(self, caller: Caller, decision: ActionDecision) -> tuple[ActionDecision, str]:
         """Return the latest decision for a key retried after a temporary denial, and the key for the next retry."""
@@ -176,7 +176,7 @@ class ExternalOperations(Component):
 
         Raises Forbidden, NotFound, Conflict or Refused like `ClaimService.claim`, without claiming anything.
         """
-        decision_seq = self._operable(caller, action_id)
+        decision_seq = self._authorised_decision_seq(caller, action_id)
         target = self._found(action_id).request.target
         _refuse_unless_live(self._parts.configuration.current().last_good_fleet.services.get(target))
         return external_view(self.claims.claim(decision_seq, by=caller.person))
@@ -188,7 +188,7 @@ class ExternalOperations(Component):
 
         Raises Forbidden, Misconfigured, NotFound, Conflict or Refused like `ClaimService.report`.
         """
-        decision_seq = self._operable(caller, action_id)
+        decision_seq = self._authorised_decision_seq(caller, action_id)
         if ok and code:
             raise Misconfigured(f"a success has no code, {code[:CODE_MAX]!r} was given", hint="nothing was written")
         if len(detail) > DETAIL_MAX or len(code or "") > CODE_MAX:
@@ -196,7 +196,7 @@ class ExternalOperations(Component):
         outcome = Outcome(ok=ok, detail=detail, code="" if ok else code or "failed")
         return external_view(self.claims.report(decision_seq, by=caller.person, outcome=outcome))
 
-    def _operable(self, caller: Caller, action_id: str) -> int:
+    def _authorised_decision_seq(self, caller: Caller, action_id: str) -> int:
         require_somewhere(caller, Role.OPERATOR)
         found = self._found(action_id)
         service = self._parts.configuration.current().last_good_fleet.services.get(found.request.target)
@@ -207,13 +207,15 @@ class ExternalOperations(Component):
         return found.decision.seq
 
     def _found(self, action_id: str) -> ExternalAction:
-        return self._parts.store.read(lambda tx: read_external(tx, _decision_of(tx, action_id), self.claims.limits))
+        return self._parts.store.read(
+            lambda tx: read_external(tx, _resolve_decision_seq(tx, action_id), self.claims.limits)
+        )
 
     def _shown(self, decision_seq: int) -> ExternalAction:
         return self.claims.show(decision_seq)
 
     @staticmethod
-    def _proposed(action: ExternalAction) -> dict[str, JsonValue]:
+    def _proposal_response(action: ExternalAction) -> dict[str, JsonValue]:
         view = external_view(action)
         decision, approval = action.decision, action.approval
         denied = view["decision"] == "deny"
@@ -244,7 +246,7 @@ def _decided(admission: Admission) -> int:
     return admission.approval.decision_seq  # this request already has a pending approval
 
 
-def _decision_of(tx: Tx, action_id: str) -> int:
+def _resolve_decision_seq(tx: Tx, action_id: str) -> int:
     text = action_id.strip()
     if text[:2].upper() == "X-":
         return tx.outbox.get(parse_id("X", text)).decision_seq
@@ -254,7 +256,7 @@ def _decision_of(tx: Tx, action_id: str) -> int:
 
 
 def external_view(action: ExternalAction) -> dict[str, JsonValue]:
-    """As JSON: `{id, at, kind, target, state, may_proceed, …}`; `execution_id` is of its record, once claimed."""
+    """Serialise an external action as JSON. `execution_id` is its record's id, once it is claimed."""
     decision, record, stage = action.decision, action.record, action.stage
     holder = "" if record is None or record.fence is None else record.fence.holder
     return {

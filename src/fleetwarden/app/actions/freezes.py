@@ -58,13 +58,16 @@ class FreezeOperations:
         self._fleet = fleet or (lambda: Fleet(error="nothing was declared to this process"))
 
     def freeze_status(self, caller: Caller) -> core.FreezeStatus:
-        """`{frozen, freezes, freeze_file, in_flight}`."""
+        """Return the fleet's freeze status: `{frozen, freezes, freeze_file, in_flight}`."""
         require(caller, Role.VIEWER)
         file = self._freeze_file()
         return self._store.read(lambda tx: _frozen(tx, file, "all", ""))
 
     def freezable_kinds(self, caller: Caller) -> list[str]:
-        """The kinds to offer in a form: the built-in ones, then those that the policy or recent decisions name."""
+        """Return the action kinds to offer in a freeze form.
+
+        Built-in kinds come first, then the kinds that the policy or recent decisions name.
+        """
         require(caller, Role.VIEWER)
         recent = self._store.read(lambda tx: tx.decisions.list(Page(limit=DECISIONS_READ)))
         named = {*(rule.kind for rule in self._policy_rules()), *(str(each.request.kind) for each in recent)}
@@ -78,7 +81,7 @@ class FreezeOperations:
         Raises Forbidden, Misconfigured (`for_s` not in 1 s to 366 d, unknown scope or kind) or NotFound (group,
         service).
         """
-        self._require(caller, scope, value)
+        self._require_operator_for_scope(caller, scope, value)
         if len(reason) > REASON_MAX:
             raise Misconfigured(f"a reason of {len(reason)} characters is too long", hint=f"at most {REASON_MAX}")
         if for_s is not None and not 1 <= for_s <= FOR_MAX_S:
@@ -102,7 +105,9 @@ class FreezeOperations:
             )
             return _frozen(tx, file, scope, value)
 
-        return self._commands.run("freeze_on", caller, lambda _: self._effects(SET_FREEZE, [(scope, value)]), run)
+        return self._commands.run(
+            "freeze_on", caller, lambda _: self._commands_for_scopes(SET_FREEZE, [(scope, value)]), run
+        )
 
     def thaw(
         self, caller: Caller, *, reason: str, scope: str = "", value: str = "", freeze_id: str = ""
@@ -112,18 +117,18 @@ class FreezeOperations:
         The scope `all` is the whole fleet. The result lists remaining freezes and any FREEZE file, which must be
         removed by hand. Raises Forbidden, NotFound (no such freeze), or Conflict if only others have frozen the scope.
         """
-        named = self._named(caller, freeze_id) if freeze_id else None
+        named = self._find_liftable_freeze(caller, freeze_id) if freeze_id else None
         if named is not None:
             scope, value = named.scope, named.value
-        self._require(caller, scope or "all", value)
+        self._require_operator_for_scope(caller, scope or "all", value)
         file = self._freeze_file()
 
         def run(tx: Tx) -> core.FreezeStatus:
-            active = _liftable(tx, scope, value)
+            active = _liftable_freezes(tx, scope, value)
             if named is not None:
                 chosen = [freeze for freeze in active if freeze.seq == named.seq]
             else:
-                chosen = _own(active, caller) if scope else active
+                chosen = _own_freezes(active, caller) if scope else active
             if not chosen and scope == "all":
                 return _frozen(tx, file, "all", "")
             if scope and not chosen:
@@ -148,15 +153,15 @@ class FreezeOperations:
             return _frozen(tx, file, "all", "")
 
         def effects(tx: Tx) -> list[Command]:
-            lifted = [(freeze.scope, freeze.value) for freeze in _liftable(tx, scope, value)]
-            return self._effects(LIFT_FREEZE, lifted or [(scope, value)])
+            lifted = [(freeze.scope, freeze.value) for freeze in _liftable_freezes(tx, scope, value)]
+            return self._commands_for_scopes(LIFT_FREEZE, lifted or [(scope, value)])
 
         return self._commands.run("freeze_off", caller, effects, run)
 
-    def _named(self, caller: Caller, freeze_id: str) -> Freeze:
+    def _find_liftable_freeze(self, caller: Caller, freeze_id: str) -> Freeze:
         require(caller, Role.VIEWER)
         seq = parse_id("F", freeze_id)
-        for freeze in self._store.read(lambda tx: _liftable(tx, "", "")):
+        for freeze in self._store.read(lambda tx: _liftable_freezes(tx, "", "")):
             if freeze.seq == seq:
                 return freeze
         raise NotFound(
@@ -164,8 +169,12 @@ class FreezeOperations:
             hint="freeze status lists the active freezes; that of a restore ends with db release",
         )
 
-    def _effects(self, kind: str, scopes: Sequence[tuple[str, str]]) -> list[Command]:
-        """One for each service that a scope covers, and one for the fleet unless it covers only certain services."""
+    def _commands_for_scopes(self, kind: str, scopes: Sequence[tuple[str, str]]) -> list[Command]:
+        """Return the commands that policy judges for a change of the freezes in these scopes.
+
+        There is a command for each covered service, and a command for the fleet unless a scope covers only certain
+        services.
+        """
         services, targets = self._commands.services(), set[str]()
         for scope, value in set(scopes):
             if scope == "service":
@@ -176,8 +185,8 @@ class FreezeOperations:
                 targets |= {"", *services}
         return [Command(kind=kind, target=target) for target in sorted(targets)]
 
-    def _require(self, caller: Caller, scope: str, value: str) -> None:
-        """A role that is limited to a group freezes that group and its services, nothing else."""
+    def _require_operator_for_scope(self, caller: Caller, scope: str, value: str) -> None:
+        """Require the operator role for a scope. A group's role covers only that group and its services."""
         if scope == "group":
             return require(caller, Role.OPERATOR, value)
         service = self._fleet().services.get(value) if scope == "service" else None
@@ -216,7 +225,7 @@ def _may_be_custom(kind: str) -> bool:
     return kind not in (*KNOWN_KINDS, *COMMAND_KINDS) and not kind_problem(kind)
 
 
-def _own(active: Sequence[Freeze], caller: Caller) -> list[Freeze]:
+def _own_freezes(active: Sequence[Freeze], caller: Caller) -> list[Freeze]:
     """The caller's freezes. Raises Conflict if all are other people's."""
     names = _ADMINISTRATOR if caller.person in _ADMINISTRATOR else {caller.person}
     own = [freeze for freeze in active if freeze.owner in names]
@@ -230,8 +239,11 @@ def _own(active: Sequence[Freeze], caller: Caller) -> list[Freeze]:
     return own
 
 
-def _liftable(tx: Tx, scope: str, value: str) -> list[Freeze]:
-    """The freezes of this scope, or of any. That of a restore ends only by an administrator's release."""
+def _liftable_freezes(tx: Tx, scope: str, value: str) -> list[Freeze]:
+    """Return the active freezes that can be lifted, in this scope or, without `scope`, in any.
+
+    The freeze of a restore is left out: it ends only by an administrator's release.
+    """
     of_restores = {epoch.freeze_seq for epoch in tx.epochs.holding()}
     active = (freeze for freeze in tx.freezes.active() if freeze.seq not in of_restores)
     return [freeze for freeze in active if not scope or freezes.same_scope(freeze.scope, freeze.value, scope, value)]

@@ -9,7 +9,10 @@ from fleetwarden.ports.updates import ImageRegistry, RegistryError
 
 
 def resolved(version: str, service: Service, observe: Callable[[], ObservedService], registry: ImageRegistry) -> str:
-    """The tag that the service runs already, pinned to the digest that it names now. Raises Retryable."""
+    """Pin `version` to its current digest if it is the tag that the service already runs.
+
+    Any other version is returned unchanged. Raises Retryable.
+    """
     reference, capabilities = parse_reference(version), service.capabilities
     if reference is None or reference.digest or service.version or capabilities.resolves_tags:
         return version

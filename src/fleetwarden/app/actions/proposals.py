@@ -136,7 +136,7 @@ class ProposalOperations:
         (target unobservable). A denial is recorded and returned, not raised.
         """
         require_somewhere(caller, Role.OPERATOR)
-        _check(kind)
+        _check_action_kind(kind)
         check_request_fields(reason, key)
         service = self._service(target)
         require(caller, Role.ADMIN if break_glass else Role.OPERATOR, service.group)
@@ -144,21 +144,21 @@ class ProposalOperations:
         if (before := self._store.read(lambda tx: tx.decisions.by_key(inner))) is not None:
             if _is_update(kind, params):
                 _refuse_other_update(before.request, target, params, reason, break_glass)
-                return self._answer(before)
-            repeated = {**_left_out(kind, params, before.request), **_without_choice(kind, params)}
+                return self._response_for_decision(before)
+            repeated = {**_left_out(kind, params, before.request), **_without_data_choice(kind, params)}
             named, given = str(before.request.params.get("version")), str(params.get("version"))
             if "@" not in given and same_tag(given, named):
                 repeated["version"] = named  # its tag was resolved
             elif named != given == with_image_id(named, str(before.request.params.get(revisions.DEFINITION, ""))):
                 repeated |= {each: before.request.params[each] for each in ("version", revisions.DEFINITION)}
             _refuse_other_body(before.request, kind, target, repeated, reason, break_glass)
-            return self._answer(before)
+            return self._response_for_decision(before)
         request = self._request(caller, service, kind, params, reason, inner, break_glass)
         for member in self._members_of(request) if kind == Kind.DEPLOY else ():
             require(caller, Role.ADMIN if break_glass else Role.OPERATOR, member.group)
         still = None if shown is None else partial(self._require_shown, request, shown)
         [admission] = self._gate.admit([request], fence=None, still=still)
-        return self._admitted(admission)
+        return self._response_to_admission(admission)
 
     def _require_shown(self, request: ActionRequest, shown: Effect, tx: Tx) -> None:
         if more := (effect_in(self._with_effect(request, tx)) or shown).beyond(shown):
@@ -173,7 +173,7 @@ class ProposalOperations:
     ) -> dict[str, JsonValue]:
         """The policy's verdict on a proposal, without making it.  Raises like `propose`."""
         require(caller, Role.VIEWER)
-        _check(kind)
+        _check_action_kind(kind)
         service, key = self._service(target), self._ids.new()
         request = self._request(caller, service, kind, params, "preview", key, break_glass)
         ruling, request = self._ruling(request), self._store.read(partial(self._with_effect, request))
@@ -210,10 +210,10 @@ class ProposalOperations:
         """Fill in defaults: the desired replica count for a start, the stable revision for a rollback."""
         if kind == Kind.START and "replicas" not in params:
             as_before = params.get(AS_BEFORE) is True
-            seen = self._seen(service) if as_before or service.count_as_found else None
+            seen = self._observe_or_raise(service) if as_before or service.count_as_found else None
             count = service.replicas if seen is None else start_count(service, seen)
             return {**params, "replicas": (seen.stopped_from or seen.total or count) if seen and as_before else count}
-        choice, params = _choice(kind, params), _without_choice(kind, params)
+        choice, params = _choice(kind, params), _without_data_choice(kind, params)
         if kind == Kind.ROLLBACK and not _names_revision(params):
             params = {**params, **self._stable(service, choice)}
         if not isinstance(version := params.get("version"), str) or params.keys() & {revisions.DEFINITION, "image"}:
@@ -224,7 +224,10 @@ class ProposalOperations:
                 return {**params, **revisions.rollback_params(revision)}
             return {**params, "version": history.pinned(version)}
         if kind == Kind.DEPLOY:
-            return {**params, "version": resolved(version, service, lambda: self._seen(service), self._registry)}
+            return {
+                **params,
+                "version": resolved(version, service, lambda: self._observe_or_raise(service), self._registry),
+            }
         return dict(params)
 
     def _stable(self, service: Service, choice: DataChoice | None) -> Mapping[str, JsonValue]:
@@ -233,7 +236,7 @@ class ProposalOperations:
         Raises Refused if there is none or the running version came from a rollback, and Conflict while an action other
         than a deploy's rollout is open.
         """
-        seen = self._seen(service)
+        seen = self._observe_or_raise(service)
 
         def read(tx: Tx) -> tuple[History, Restorable, OutboxRecord | None]:
             history = as_observed(tx.releases.of(service.name), service, seen)
@@ -274,7 +277,7 @@ class ProposalOperations:
             )
         return {**target.params, SNAPSHOT: copied.snapshot} if copied and copied.snapshot else target.params
 
-    def _seen(self, service: Service) -> ObservedService:
+    def _observe_or_raise(self, service: Service) -> ObservedService:
         seen = self._observations.observe_one(service)
         if seen is None:
             raise Retryable(
@@ -342,7 +345,7 @@ class ProposalOperations:
         if kind == Kind.SCALE and FOR_S in params:
             self._store.read(lambda tx: _check_duration(tx, service, caller.person))
         check_count(service, params.get("replicas"), self._configuration.current().fleet)
-        seen = self._seen(service)
+        seen = self._observe_or_raise(service)
         need = PlannedAction(kind=Kind(kind), params=params, reason=reason, direction=_direction(kind, params, seen))
         request = request_for(
             need, service, seen, key=key, source=Source.OPERATOR, by=caller.person, acting=self._acting
@@ -352,8 +355,8 @@ class ProposalOperations:
             self._require_running_members(request)
         if kind == Kind.ROLLBACK and not request.application:
             if choice is not DataChoice.KEEP:
-                request = self._store.read(lambda tx: _with_kept_data(tx, request, service))
-            request = self._store.read(lambda tx: _with_members_left(tx, request))
+                request = self._store.read(lambda tx: _with_kept_data_approval(tx, request, service))
+            request = self._store.read(lambda tx: _with_members_left_note(tx, request))
             request = _marked_if_futile(request, seen)
         if kind == Kind.DEPLOY:
             request = self._as_lone_deploy(request, service, seen)
@@ -409,7 +412,7 @@ class ProposalOperations:
 
     def _as_lone_deploy(self, request: ActionRequest, service: Service, seen: ObservedService) -> ActionRequest:
         """Name what a deploy of one version leaves out: its set's job, and the other members of its application."""
-        if job := self._job_of_set(service, seen):
+        if job := self._find_job_in_set(service, seen):
             why = (f"it does not run {job} of its set as an update does ({RUN_JOB_BY_HAND})", seen.unconfirmed)
             request = _requiring_approval(request, "; and ".join(filter(None, why)))
         fleet, version = self._configuration.current().fleet, str(request.params.get("version", ""))
@@ -428,8 +431,11 @@ class ProposalOperations:
         advice = f"an update moves them all: {command_of(Verb.DEPLOY_UPDATE, service.name)}"
         return with_note(request, f"it leaves {listed(behind)} of its application behind ({advice})")
 
-    def _job_of_set(self, service: Service, seen: ObservedService) -> str:
-        """One with an image of its own. Only an update knows which of its images belongs to a version."""
+    def _find_job_in_set(self, service: Service, seen: ObservedService) -> str:
+        """Return the name of a job in the service's set that has an image of its own, or "".
+
+        Only an update knows which of that job's images belongs to a version.
+        """
         fleet, own = self._configuration.current().fleet, service.follow and service.follow.set
         for other in (fleet.services[name] for name in fleet.index.followers if own and name != service.name):
             found = self._observations.observe_one(other) if other.follow and other.follow.set == own else None
@@ -437,7 +443,7 @@ class ProposalOperations:
                 return other.name
         return next(iter(seen.unrun_jobs), "").rpartition("/")[2]
 
-    def _admitted(self, admission: Admission) -> dict[str, JsonValue]:
+    def _response_to_admission(self, admission: Admission) -> dict[str, JsonValue]:
         if admission.answer in (AdmissionResult.BUSY, AdmissionResult.STALE):
             raise Conflict(f"nothing was decided: {admission.reason}", code="target_busy", hint="try again later")
         if admission.decision is None and admission.answer is AdmissionResult.REPEATED:
@@ -445,10 +451,10 @@ class ProposalOperations:
         if admission.decision is None:  # this request already has a pending approval
             assert admission.approval is not None
             seq = admission.approval.decision_seq
-            return self._answer(self._store.read(lambda tx: tx.decisions.get(seq)))
-        return self._answer(admission.decision)
+            return self._response_for_decision(self._store.read(lambda tx: tx.decisions.get(seq)))
+        return self._response_for_decision(admission.decision)
 
-    def _answer(self, decision: ActionDecision) -> dict[str, JsonValue]:
+    def _response_for_decision(self, decision: ActionDecision) -> dict[str, JsonValue]:
         def read(tx: Tx) -> dict[str, JsonValue]:
             now = tx.decisions.get(decision.seq)
             approval = None if now.approval_seq is None else tx.approvals.get(now.approval_seq)
@@ -474,7 +480,7 @@ class ProposalOperations:
         return self._store.read(read)
 
 
-def _check(kind: str) -> None:
+def _check_action_kind(kind: str) -> None:
     if kind not in ACTUATED_KINDS:
         raise Misconfigured(
             f"{kind!r} is not a service action kind",
@@ -538,8 +544,11 @@ def _choice(kind: str, params: Mapping[str, JsonValue]) -> DataChoice | None:
     return DataChoice(str(params[DATA]))
 
 
-def _without_choice(kind: str, params: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
-    """The choice is not a parameter of the action: it decides whether the action names a snapshot."""
+def _without_data_choice(kind: str, params: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
+    """Drop a rollback's data choice from the parameters.
+
+    The choice is not a parameter of the action: it decides whether the action names a snapshot.
+    """
     return {name: value for name, value in params.items() if (kind, name) != (Kind.ROLLBACK, DATA)}
 
 
@@ -576,7 +585,10 @@ def _copy_to_restore(tx: Tx, history: History, seen: ObservedService, choice: Da
 def _as_restore(
     tx: Tx, request: ActionRequest, service: Service, seen: ObservedService, choice: DataChoice | None
 ) -> ActionRequest:
-    """The last release goes back as in an automatic rollback: with its application, and under one approval."""
+    """Shape a manual rollback of the last release like an automatic rollback.
+
+    The release goes back with its application, and under one approval.
+    """
     history = as_observed(tx.releases.of(service.name), service, seen)
     current = history.released
     if SNAPSHOT in request.params and current is not None and current.application:
@@ -608,8 +620,8 @@ def _without_restore(request: ActionRequest, application: Reported, choice: Data
     )
 
 
-def _with_kept_data(tx: Tx, request: ActionRequest, service: Service) -> ActionRequest:
-    """A person confirms that the code goes back without data that a release may have migrated."""
+def _with_kept_data_approval(tx: Tx, request: ActionRequest, service: Service) -> ActionRequest:
+    """Require approval for a rollback that keeps data which a later release may have migrated."""
     if SNAPSHOT in request.params or service.rollout.reversible is True:
         return request
     release, record = (
@@ -630,8 +642,11 @@ def _requiring_approval(request: ActionRequest, why: str) -> ActionRequest:
     return msgspec.structs.replace(request, evidence=msgspec.structs.replace(request.evidence, facts=facts))
 
 
-def _with_members_left(tx: Tx, request: ActionRequest) -> ActionRequest:
-    """Once a release has passed, the others no longer follow a member that goes back."""
+def _with_members_left_note(tx: Tx, request: ActionRequest) -> ActionRequest:
+    """Add a note that names the other members of the release, which this rollback leaves in place.
+
+    Once a release has passed, the others no longer follow a member that is rolled back.
+    """
     current = tx.releases.of(request.target).current
     if current is None or not (current.verified or APPROVAL in request.evidence.facts) or current.is_rollback:
         return request

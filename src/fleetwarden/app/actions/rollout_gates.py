@@ -33,7 +33,7 @@ class Hook:
 
 
 def token_of(metadata: Mapping[str, str]) -> str:
-    """The token that a webhook carries in its metadata, "" for none."""
+    """Return the token in a webhook's metadata, or ""."""
     return metadata.get(TOKEN, "").strip()
 
 
@@ -69,7 +69,7 @@ class RolloutGates:
             params={"canary": hook.name, "namespace": hook.namespace, "checksum": hook.checksum},
             reason=f"gate of canary {hook.namespace}/{hook.name}, revision {hook.checksum or 'unknown'}"[:500],
             key=f"gate.{self._parts.ids.new()}",
-            facts=_facts(hook),
+            facts=_redacted_hook_facts(hook),
         )
         result = self._gate.ask(request)
         return {
@@ -83,7 +83,7 @@ class RolloutGates:
         }
 
 
-def _facts(hook: Hook) -> dict[str, JsonValue]:
+def _redacted_hook_facts(hook: Hook) -> dict[str, JsonValue]:
     metadata = {
         redact(name)[:64]: MASK if names_secret(name) else redact(value)[:VALUE_MAX]
         for name, value in hook.metadata.items()

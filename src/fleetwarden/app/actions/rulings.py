@@ -30,7 +30,7 @@ _WAITS = (Source.RECONCILER, Source.PLAYBOOK, Source.FOLLOW)  # for a backoff, a
 
 
 class RulingExplainer:
-    """`acting` lists the substrates with actuation enabled."""
+    """Explains how the gate would rule on a request. `acting` lists the substrates with actuation enabled."""
 
     def __init__(
         self,
@@ -50,9 +50,10 @@ class RulingExplainer:
         self._acting = acting
 
     def explain(self, caller: Caller, fields: Mapping[str, JsonValue]) -> ExplainedRuling:
-        """`fields` are those of a test case's request. Unless they name a caller, a manual request is the caller's.
+        """Explain how the gate would rule now on the request in `fields`.
 
-        Raises Forbidden, or Misconfigured for an invalid request.
+        `fields` are those of a test case's request. Unless they name a caller, a manual request is the caller's. Raises
+        Forbidden, or Misconfigured for an invalid request.
         """
         require(caller, Role.VIEWER)
         files, target = self._configuration.current(), str(fields["target"])
@@ -60,7 +61,7 @@ class RulingExplainer:
         service = fleet.get(target)
         asked = _as_asked(fields, caller, service)
         if service is None or asked.kind not in ACTUATED_KINDS:
-            return self._explained(asked, None, {})
+            return self._explain_request(asked, None, {})
         names = [target, *(name for name in service.depends_on if name in fleet)]
         seen = {name: found for name in names if (found := self._observations.observe_one(fleet[name])) is not None}
         try:
@@ -68,11 +69,11 @@ class RulingExplainer:
         except StoreUnavailable:  # says nothing about the request
             raise
         except (Refused, Conflict, Retryable) as error:
-            refusal = self._explained(asked, None, {})
+            refusal = self._explain_request(asked, None, {})
             refusal["verdict"], refusal["code"], refusal["reason"] = Verdict.DENY.value, "refused", error.message
             refusal["rule"] = refusal["source"] = refusal["approvers"] = ""
             return refusal
-        return self._explained(request, fleet, seen)
+        return self._explain_request(request, fleet, seen)
 
     def _as_proposed(
         self, asked: ActionRequest, given: Mapping[str, JsonValue], service: Service, seen: ObservedService | None
@@ -92,24 +93,27 @@ class RulingExplainer:
             need = PlannedAction(kind=Kind(asked.kind), params=params, reason=_KEY, direction=direction)
         return request_for(need, service, seen, key=_KEY, source=asked.source, by=asked.source, acting=self._acting)
 
-    def _explained(
+    def _explain_request(
         self, request: ActionRequest, fleet: Mapping[str, Service] | None, seen: Mapping[str, ObservedService]
     ) -> ExplainedRuling:
-        """`fleet` is None for a request that is not bound to an observation, so that only policy is asked."""
+        """Evaluate the request and explain the ruling.
+
+        `fleet` is None for a request that is not bound to an observation: then only policy is evaluated.
+        """
         inputs = PolicyInputs(self._configuration)
 
         def read(tx: Tx) -> ExplainedRuling:
             context = inputs.open(tx, [request.target])
             explained = Explained(ruling=context.evaluate(request), considered=tuple(context.matching_rules(request)))
-            answer = described(explained, _shown(request))
+            answer = described(explained, _request_fields(request))
             if fleet is not None:
-                answer["implied"] = _implied(context, request, fleet[request.target])
-                answer["deferred"] = self._deferred(context, request, fleet, seen)
+                answer["implied"] = _implied_kinds(context, request, fleet[request.target])
+                answer["deferred"] = self._deferral_reason(context, request, fleet, seen)
             return answer
 
         return self._store.read(read)
 
-    def _deferred(
+    def _deferral_reason(
         self,
         context: PolicyContext,
         request: ActionRequest,
@@ -134,7 +138,7 @@ def _as_asked(fields: Mapping[str, JsonValue], caller: Caller, service: Service 
 
 
 def _usual_params(asked: ActionRequest, service: Service, seen: ObservedService) -> dict[str, JsonValue]:
-    """Stand-ins for what a kind needs: one replica more or fewer, or the declared version."""
+    """Return default parameters for the action kind, such as one replica more or the declared version."""
     if asked.kind == Kind.SCALE:
         return {"replicas": max(0, seen.total - 1) if asked.direction == "down" else seen.total + 1}
     if asked.kind == Kind.DEPLOY:
@@ -153,7 +157,7 @@ def _direction(asked: ActionRequest, params: Mapping[str, JsonValue], seen: Obse
     return "up" if count > seen.total else "down"
 
 
-def _implied(context: PolicyContext, request: ActionRequest, service: Service) -> list[ImpliedKind]:
+def _implied_kinds(context: PolicyContext, request: ActionRequest, service: Service) -> list[ImpliedKind]:
     return [
         {
             "kind": str(effect.request.kind),
@@ -164,7 +168,7 @@ def _implied(context: PolicyContext, request: ActionRequest, service: Service) -
     ]
 
 
-def _shown(request: ActionRequest) -> dict[str, JsonValue]:
+def _request_fields(request: ActionRequest) -> dict[str, JsonValue]:
     fields: dict[str, JsonValue] = {
         "kind": str(request.kind),
         "target": request.target,

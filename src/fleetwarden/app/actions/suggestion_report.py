@@ -38,7 +38,7 @@ def suggestion_report(
     last, policy = newest[0].seq if newest else 0, configuration.policy
     overrides = [rule for each in stored if (rule := read_override(each.id, each.rule, active=each.active))]
     record, decisions = TrackRecord(), 0
-    for result in _results(store, last, lambda share: progress(share * EVIDENCE_SHARE)):
+    for result in _iter_decision_results(store, last, lambda share: progress(share * EVIDENCE_SHARE)):
         record.add(result)
         decisions += 1
     tokens = [(each.name, each.person) for each in store.read(lambda tx: tx.tokens.all()) if each.revoked_at is None]
@@ -47,9 +47,11 @@ def suggestion_report(
     name, before = (PurePath(source.name).name, source.body) if source else ("policy.yml", None)
     diff = replay = effect = None
     while any(finding.rule for finding in findings):  # each further round has fewer rules
-        after, candidate = _patched(name, before or SHIPPED_TEXT, findings)
-        results = _results(store, last, lambda share: progress(EVIDENCE_SHARE + share * (1 - EVIDENCE_SHARE)))
-        counts, difference, unsafe = _replayed(policy, candidate, results)
+        after, candidate = _patch_policy(name, before or SHIPPED_TEXT, findings)
+        results = _iter_decision_results(
+            store, last, lambda share: progress(EVIDENCE_SHARE + share * (1 - EVIDENCE_SHARE))
+        )
+        counts, difference, unsafe = _replay_candidate(policy, candidate, results)
         checked = [_without_rule(finding) if _allows(finding, unsafe) else finding for finding in findings]
         if checked == findings:
             diff, replay, effect = patch.unified_diff(name, before, after), counts, difference
@@ -60,14 +62,14 @@ def suggestion_report(
         "policy_digest": policy.digest,
         "decisions": decisions,
         "summary": _summary(findings, decisions, replay, effect) + (_REJECTED if configuration.policy_problems else ""),
-        "findings": [_view(finding) for finding in findings],
+        "findings": [_serialise_finding(finding) for finding in findings],
         "patch": diff,
         "replay": replay,
         "effect": effect,
     }
 
 
-def _results(store: Store, last: int, progress: Callable[[float], None]) -> Iterator[DecisionResult]:
+def _iter_decision_results(store: Store, last: int, progress: Callable[[float], None]) -> Iterator[DecisionResult]:
     after = 0
 
     def page() -> Sequence[DecisionResult]:
@@ -79,9 +81,12 @@ def _results(store: Store, last: int, progress: Callable[[float], None]) -> Iter
         progress(after / last)
 
 
-def _patched(name: str, text: str, findings: Sequence[Finding]) -> tuple[str, Policy]:
-    """The text with the suggested rules, checked to differ from the present policy by exactly those."""
-    rules = [(_evidence(finding), finding.rule) for finding in findings if finding.rule]
+def _patch_policy(name: str, text: str, findings: Sequence[Finding]) -> tuple[str, Policy]:
+    """Add the suggested rules to the policy text, and return the new text and its policy.
+
+    Raises Misconfigured unless the result differs from the present policy by exactly those rules.
+    """
+    rules = [(_describe_evidence(finding), finding.rule) for finding in findings if finding.rule]
     tree = parse(text, name)
     present, after = read_policy(tree, text_digest=""), patch.with_rules(text, tree, rules)
     problem = Misconfigured(f"rules cannot be added to {name}", hint="write rules: as a plain list, without an alias")
@@ -95,10 +100,13 @@ def _patched(name: str, text: str, findings: Sequence[Finding]) -> tuple[str, Po
     return after, candidate
 
 
-def _replayed(
+def _replay_candidate(
     present: Policy, candidate: Policy, results: Iterable[DecisionResult]
 ) -> tuple[PolicyReplay, PatchEffect, set[str]]:
-    """The replay's counts, the patch's share of them, and the targets of rejected requests that are allowed."""
+    """Replay past decisions under the candidate policy.
+
+    Returns the counts, the patch's share of them, and the targets of rejected requests that are now allowed.
+    """
     baseline, replay, unsafe = Replay(present), Replay(candidate), set()
     counts = dict.fromkeys(PolicyReplay.__annotations__, 0)
     effect = PatchEffect(approvals_removed=0, tightened=0, rejected_allowed=0)
@@ -129,7 +137,7 @@ def _without_rule(finding: Finding) -> Finding:
     return msgspec.structs.replace(finding, change="keep", rule=None, reason=reason)
 
 
-def _evidence(finding: Finding) -> str:
+def _describe_evidence(finding: Finding) -> str:
     selection = finding.selection
     noun = {"up": "scale-up", "down": "scale-down"}[selection.direction] if selection.kind == "scale_service" else ""
     actions = f"{counted(finding.count, noun or selection.kind.removesuffix('_service'))} of {selection.target}"
@@ -141,7 +149,7 @@ def _evidence(finding: Finding) -> str:
     return f"{answers}; {results}; waited {spelled(finding.waited_s)} in all" if finding.count else answers
 
 
-def _view(finding: Finding) -> PolicyFinding:
+def _serialise_finding(finding: Finding) -> PolicyFinding:
     selection = finding.selection
     return {
         "change": finding.change,
@@ -153,7 +161,7 @@ def _view(finding: Finding) -> PolicyFinding:
         "direction": selection.direction or None,
         "rule": None if finding.rule is None else patch.rule_text(finding.rule),
         "reason": finding.reason or None,
-        "evidence": _evidence(finding),
+        "evidence": _describe_evidence(finding),
         "count": finding.count,
         "rejected": finding.rejected,
         "healthy": finding.healthy,

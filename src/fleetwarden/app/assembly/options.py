@@ -18,7 +18,11 @@ from fleetwarden.ports.system import IdSource
 def plane_facts(
     settings: Settings, dialect: str, *, acting: frozenset[str], fallbacks: Sequence[str], host: str
 ) -> PlaneFacts:
-    """`dialect`: the store's; `fallbacks`: what could not be built; `host`: this plane's name among several, or ""."""
+    """Build the plane's description of itself.
+
+    `dialect` is the store's, `fallbacks` lists what could not be built, and `host` is this plane's name among several,
+    or "".
+    """
     return PlaneFacts(
         version=fleetwarden.__version__,
         store=dialect,

@@ -35,7 +35,10 @@ class _CommandRefused(Refused):
 
 
 class CommandGate:
-    """Without a `configuration` it refuses nothing, which suits the local administrator's offline commands."""
+    """Checks commands against policy before they change anything.
+
+    Without a `configuration` the gate refuses nothing, which suits the local administrator's offline commands.
+    """
 
     def __init__(self, store: Store, configuration: ConfigurationSource | None = None) -> None:
         self._store = store
@@ -48,9 +51,9 @@ class CommandGate:
     def run[T](
         self, name: str, caller: Caller, effects: Callable[[Tx], Iterable[Command]], change: Callable[[Tx], T]
     ) -> T:
-        """Judge each effect as the caller's and make the change, in one transaction under the admission lock.
+        """Check a command's effects against policy as the caller's, then make the change.
 
-        Raises Refused, which is journaled.
+        Both happen in one transaction under the admission lock. Raises Refused, which is journaled.
         """
         inputs = None if self._configuration is None else PolicyInputs(self._configuration)
         by_admin = caller.may(Role.ADMIN)
@@ -61,10 +64,10 @@ class CommandGate:
             if inputs is not None and commands:
                 context = inputs.open(tx, sorted({each.target for each in commands if each.binds_admins}))
                 for command in commands:
-                    request = _request(context, caller, command)
+                    request = _request_for_command(context, caller, command)
                     ruling = context.decide_command(command, request, by_admin=by_admin)
                     if not ruling.allows:
-                        raise _CommandRefused(command, ruling.reason, _alternative(context, caller, command))
+                        raise _CommandRefused(command, ruling.reason, _proposal_hint(context, caller, command))
             return change(tx)
 
         try:
@@ -94,11 +97,11 @@ class CommandGate:
         self.run("judge_command", caller, lambda _: [command], lambda _: None)
 
 
-def _alternative(context: PolicyContext, caller: Caller, command: Command) -> str:
-    """How to propose the action of a refused change of an override, or "" if policy denies that too."""
+def _proposal_hint(context: PolicyContext, caller: Caller, command: Command) -> str:
+    """Return a hint to propose the action in place of a refused override, or "" if policy denies that too."""
     if command.pin not in (Pin.SET, Pin.CLEAR):
         return ""
-    request = _request(context, caller, command)
+    request = _request_for_command(context, caller, command)
     if command.kind == Kind.SCALE or command.by_count:
         words = f"scale {command.target} {command.replicas}"
         proposal = replace(request, kind=Kind.SCALE, params={"replicas": command.replicas})
@@ -114,7 +117,7 @@ def _alternative(context: PolicyContext, caller: Caller, command: Command) -> st
     return hint
 
 
-def _request(context: PolicyContext, caller: Caller, command: Command) -> ActionRequest:
+def _request_for_command(context: PolicyContext, caller: Caller, command: Command) -> ActionRequest:
     service = context.configuration.last_good_fleet.services.get(command.target)
     request = ActionRequest(
         kind=command.kind,

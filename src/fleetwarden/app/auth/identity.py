@@ -77,7 +77,7 @@ class Caller(Record):
         return Author(person=self.person, token=self.token, teams=self.teams, aliases=self.aliases)
 
     def attribute(self, request: ActionRequest) -> ActionRequest:
-        """The request with what rules and the ledger know of the caller besides the person."""
+        """Return the request with the caller's token, teams, aliases and run, for rules and the ledger."""
         return replace(request, token=self.token, teams=self.teams, aliases=self.aliases, run=self.run)
 
     def may(self, role: Role, group: str | None = None) -> bool:

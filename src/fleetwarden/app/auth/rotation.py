@@ -27,7 +27,7 @@ def live_admins(tx: Tx) -> list[StoredToken]:
 
 
 def overlapping(tokens: Sequence[StoredToken], name: str, now: Micros) -> list[str]:
-    """The name under which an earlier secret of this token is still valid, if one is."""
+    """Return the name under which this token's previous secret is still valid, as a list, or []."""
     return [
         token.name
         for token in tokens
@@ -68,7 +68,7 @@ def rotate(store: Store, caller: Caller, name: str, *, overlap_s: float, for_s: 
         old = next((token for token in live if token.name == name), None)
         if old is None:
             raise NotFound(f"no valid token is named {name!r}", hint="token list shows all tokens")
-        ends = _retired(tx, old, live, now + int(overlap_s * SECOND) if overlap_s else None)
+        ends = _retire_secret(tx, old, live, now + int(overlap_s * SECOND) if overlap_s else None)
         span = _check_durations(old) if for_s is None else int(for_s * SECOND)
         created = tx.tokens.add(
             name=name,
@@ -95,7 +95,7 @@ def _check_durations(old: StoredToken) -> Micros | None:
     return None if old.expires_at is None else old.expires_at - old.created_at
 
 
-def _retired(tx: Tx, old: StoredToken, live: Sequence[StoredToken], until: Micros | None) -> Micros | None:
+def _retire_secret(tx: Tx, old: StoredToken, live: Sequence[StoredToken], until: Micros | None) -> Micros | None:
     """Revoke the old secret, or rename it for the overlap and return its expiry."""
     if until is None:
         for name in (old.name, *overlapping(live, old.name, tx.now())):

@@ -54,7 +54,7 @@ class Sessions:
         return session_id
 
     def find(self, session_id: str) -> Session | None:
-        """The session of that id, unless it has ended."""
+        """Return the session with this id, or None if it is unknown or has ended."""
         now, stored = self._store.read(lambda tx: (tx.now(), tx.console_sessions.get(secret_digest(session_id))))
         if stored is None or stored.ends_at <= now:
             return None

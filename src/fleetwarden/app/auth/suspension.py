@@ -8,7 +8,7 @@ _FACT = "suspended_tokens"
 
 
 def suspended(tx: Tx) -> frozenset[str]:
-    """The digests of their secrets."""
+    """Return the secret digests of the suspended tokens."""
     return frozenset(tx.facts.get(_FACT) or ())
 
 

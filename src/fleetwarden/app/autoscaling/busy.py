@@ -33,14 +33,17 @@ class BusyReadings:
         self._replicas: BusyReplicas | None = None
 
     def read(self, services: Sequence[Service], *, fresh: bool) -> Mapping[str, Readings]:
-        """A declared reading that the substrate cannot take is unknown, so that it still protects the work."""
+        """Read the work in progress on the replicas of this host's services.
+
+        A declared reading that the substrate cannot take is reported as unknown, so that it still protects the work.
+        """
         own = [each for each in services if self._is_here(each)]
         declared = (each for each in own if each.busy is not None and not each.busy.is_off)
         unread = {each.name: _UNSUPPORTED for each in declared if each.substrate not in self._substrates}
-        return unread | self._read([each for each in own if each.substrate in self._substrates], fresh=fresh)
+        return unread | self._read_replicas([each for each in own if each.substrate in self._substrates], fresh=fresh)
 
-    def _read(self, services: Sequence[Service], *, fresh: bool) -> dict[str, Readings]:
-        """A plane without such a service does not even import the reader."""
+    def _read_replicas(self, services: Sequence[Service], *, fresh: bool) -> dict[str, Readings]:
+        """Read the services that have a busy source. The reader is imported only if there is such a service."""
         wanted = [(each, source) for each in services if (source := source_of(each, self._signals().declared))]
         if not wanted:
             return {}

@@ -18,7 +18,7 @@ _DIGEST_PREFIX = "sha256:"
 
 
 def intent_view(row: IntentRow) -> Intent:
-    """Serialise one revision."""
+    """Serialise one revision of a scale intent."""
     intent = row.intent
     return {
         "id": row.id,
@@ -59,14 +59,14 @@ class Lineages:
         self._store = store
 
     def lineage(self, caller: Caller, name: str) -> dict[str, JsonValue]:
-        """Intent, decision, approval, outbox record, executions, observations, outcome, watch, notices.
+        """Return a scale intent with every record that it led to, from decision to notifications.
 
-        `name`: `I-12`, or the intent's own digest.  Raises Forbidden, Misconfigured, NotFound.
+        `name` is an id such as `I-12`, or the intent's own digest. Raises Forbidden, Misconfigured or NotFound.
         """
         require(caller, Role.VIEWER)
-        return self._store.read(lambda tx: self._read(tx, name))
+        return self._store.read(lambda tx: self._read_lineage(tx, name))
 
-    def _read(self, tx: Tx, name: str) -> dict[str, JsonValue]:
+    def _read_lineage(self, tx: Tx, name: str) -> dict[str, JsonValue]:
         row = tx.intents.by_intent_id(name) if name.startswith(_DIGEST_PREFIX) else tx.intents.get(parse_id("I", name))
         if row is None:
             raise NotFound(f"there is no scale intent {name}")
@@ -87,7 +87,7 @@ class Lineages:
             "outbox": None if record is None else serializers.record(record),
             "executions": [serializers.execution(execution) for execution in executions],
             "observations": _observations(row),
-            "outcome": _outcome(row),
+            "outcome": _outcome_view(row),
             "watch": watch,
             "notifications": notices,
             "contract": chain,
@@ -113,7 +113,7 @@ def _overtaken_by(row: IntentRow) -> str | None:
     return None if newer is None else show_id("I", newer)
 
 
-def _outcome(row: IntentRow) -> JsonValue:
+def _outcome_view(row: IntentRow) -> JsonValue:
     status = outcome_status(row)
     if status is None or row.action_seq is None:
         return None
@@ -125,7 +125,7 @@ def _outcome(row: IntentRow) -> JsonValue:
 def _watch(tx: Tx, action: str, service: str) -> JsonValue:
     key = f"deploy_watch:{action}"
     page = Page(target=service, kind="deploy_watch", limit=LIMIT)
-    return next((serializers.work(item) for item in _all(tx.work.list, page) if item.key == key), None)
+    return next((serializers.work(item) for item in _iter_all_pages(tx.work.list, page) if item.key == key), None)
 
 
 def _notices(tx: Tx, row: IntentRow, action: str) -> list[JsonValue]:
@@ -134,12 +134,12 @@ def _notices(tx: Tx, row: IntentRow, action: str) -> list[JsonValue]:
     named = {row.id, action, row.intent.decision_id} - {""}
     return [
         serializers.journal(entry)
-        for entry in _all(tx.journal.list, page)
+        for entry in _iter_all_pages(tx.journal.list, page)
         if named & {str(value) for value in entry.detail.values() if isinstance(value, str)}
     ]
 
 
-def _all[T: (WorkItem, JournalEntry)](ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
+def _iter_all_pages[T: (WorkItem, JournalEntry)](ask: Callable[[Page], Sequence[T]], page: Page) -> Iterator[T]:
     """Iterate over all pages."""
     while found := ask(page):
         yield from found

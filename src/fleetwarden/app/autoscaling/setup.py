@@ -135,7 +135,7 @@ class Autoscaling:
 
     @property
     def last(self) -> AutoscaleEvaluation | None:
-        """This plane's last tick."""
+        """The result of this plane's last autoscaler tick, or None."""
         return self._built.last if self._built else None
 
     def operations(self) -> tuple[Signals, Lineages, ShadowReports]:
@@ -195,5 +195,5 @@ class Autoscaling:
         return self._built.evaluation_of(name) if self._built and self._built.ticks else None
 
     def counters(self) -> Mapping[str, int]:
-        """Services by reason over all ticks of this plane."""
+        """Count the service evaluations by reason, over all ticks of this plane."""
         return dict(self._built.counts) if self._built else {}

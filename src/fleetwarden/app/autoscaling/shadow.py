@@ -41,9 +41,9 @@ class ShadowReports:
         return found
 
     def reports(self, caller: Caller, page: Page) -> Item:
-        """`{items, next}`: the services in shadow now, by name.  The cursor counts the names to skip.
+        """Return a page of reports, `{items, next}`, for the services now in shadow mode, by name.
 
-        Raises Forbidden, or Refused for another list's cursor.
+        The cursor counts the names to skip. Raises Forbidden, or Refused for another list's cursor.
         """
         require(caller, Role.VIEWER)
         services = self._services()
@@ -61,10 +61,10 @@ class ShadowReports:
     def _report(self, name: str, service: Service | None, since: Micros | None) -> Item:
         now, marked = self._store.read(lambda tx: (tx.now(), last_seen(tx)))
         begin = max(since or 0, now - SHADOW_KEPT)
-        runs = self._runs(name, begin)
-        return _view(name, service, runs, compare(runs, since=begin, seen=min(now, max(marked, self._ticked()))))
+        runs = self._read_runs(name, begin)
+        return _report_view(name, service, runs, compare(runs, since=begin, seen=min(now, max(marked, self._ticked()))))
 
-    def _runs(self, name: str, since: Micros) -> list[ShadowRun]:
+    def _read_runs(self, name: str, since: Micros) -> list[ShadowRun]:
         runs: list[ShadowRun] = []
         while True:
             after = runs[-1].number if runs else 0
@@ -76,7 +76,7 @@ class ShadowReports:
                 return runs
 
 
-def _view(name: str, service: Service | None, runs: list[ShadowRun], found: Comparison) -> Item:
+def _report_view(name: str, service: Service | None, runs: list[ShadowRun], found: Comparison) -> Item:
     latest = runs[-1] if runs else None
     return {
         "service": name,
@@ -86,8 +86,8 @@ def _view(name: str, service: Service | None, runs: list[ShadowRun], found: Comp
         "judged_s": round(found.judged_s, 3),
         "unjudged_s": round(found.unjudged_s, 3),
         "agreement": None if found.agreement is None else round(found.agreement, 6),
-        "ours": _side(found.ours),
-        "theirs": _side(found.theirs),
+        "ours": _side_view(found.ours),
+        "theirs": _side_view(found.theirs),
         "runs": found.runs,
         "latest": None
         if latest is None
@@ -102,7 +102,7 @@ def _view(name: str, service: Service | None, runs: list[ShadowRun], found: Comp
     }
 
 
-def _side(side: Side) -> Item:
+def _side_view(side: Side) -> Item:
     return {
         "replica_hours": round(side.replica_hours, 6),
         "actions": side.actions,

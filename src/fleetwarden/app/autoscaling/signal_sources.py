@@ -118,7 +118,7 @@ class DefinedSignals:
         return readings
 
     def poll(self, pairs: Sequence[Pair]) -> dict[Pair, Reading]:
-        """A quick and unvalidated read of those pairs whose source always has the current value."""
+        """Read quickly, without validation, the pairs whose source always has the current value."""
         document, by_source = self._document(), dict[str, dict[Pair, Definition]]()
         for pair in pairs:
             if (definition := document.definition(pair.service, pair.signal)) is not None and definition.lookup:
@@ -136,7 +136,7 @@ class DefinedSignals:
         return source.rq_workers()
 
     def _read_replicas(self, pairs: Mapping[Pair, Definition], within_s: float) -> dict[Pair, Reading]:
-        """A plane without such a signal does not even import the source."""
+        """Read the signals that replicas report. The source is imported only if there is such a signal."""
         if not pairs:
             return {}
         with self._lock:
@@ -262,7 +262,7 @@ def build(
     fleet: Callable[[], Fleet] = Fleet,
     endpoints: Mapping[str, EndpointSource] = {},
 ) -> SignalSources:
-    """The provider of this plane.  Raises Misconfigured for an injected one that cannot be read safely."""
+    """Build this plane's signal sources. Raises Misconfigured for an injected provider that cannot be read safely."""
     url = "" if settings.scaling_prometheus_url is None else str(settings.scaling_prometheus_url)
     file = SignalsFile(settings.config_dir, default_url=url)
     authenticator = KeyedAuthenticator(file.current, settings.config_dir)
@@ -296,7 +296,10 @@ def build(
 
 
 def _warn_if_cpu_moved(before: SignalsDocument, after: SignalsDocument) -> None:
-    """The built-in `cpu` follows the first Prometheus source, which may have been added for another signal."""
+    """Log a warning if the built-in `cpu` signal has changed its source.
+
+    That signal follows the first Prometheus source, which may have been added for another signal.
+    """
     old, new = before.definitions.get("cpu"), after.definitions.get("cpu")
     if old is not None and new is not None and not new.file and old.source != new.source:
         log.warning("the signal cpu changed its source", before=old.source, after=new.source, use=SUBSTRATE_CPU)

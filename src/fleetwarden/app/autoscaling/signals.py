@@ -82,7 +82,10 @@ class Signals:
         return self._intake.take(samples)
 
     def counts(self) -> tuple[int, dict[tuple[str, str], int]]:
-        """Pushed samples taken, and all rejections by source and code, since this plane started."""
+        """Return the number of accepted pushed samples, and all rejections by source and code.
+
+        Both count from the start of this plane.
+        """
         rejections = self._intake.rejections.copy()
         if isinstance(self._provider, DefinedSignals):
             rejections += self._provider.rejections()
@@ -101,7 +104,7 @@ def _with_target(item: dict[str, JsonValue], configuration: Configuration) -> di
 
 
 def pairs_of(configuration: Configuration, document: SignalsDocument) -> list[Pair]:
-    """Every signal that a service scales on, then those that are declared for one that does not."""
+    """Return the service and signal pairs used for scaling, then the pairs that are only declared."""
     services = configuration.last_good_fleet.services
     pairs = [
         Pair(service=name, signal=target.signal)

@@ -88,15 +88,15 @@ class ScalingViews:
     def warnings(self, scaled: Sequence[Service], *, reconciler_on: bool) -> list[str]:
         """Return warnings about conditions that prevent autoscaling."""
         warnings = [f"signals.yml is rejected, {self._stays()}: {problem}" for problem in self._problems()]
-        warnings += self._units(scaled)
-        warnings += self._unattested()
+        warnings += self._unit_warnings(scaled)
+        warnings += self._attestation_warnings()
         if self.on and scaled and not reconciler_on:
             warnings.append(
                 "the autoscaler is on and the reconciler is off: accepted intents wait (FLEET_RECONCILER=1)"
             )
         return warnings
 
-    def _units(self, scaled: Sequence[Service]) -> list[str]:
+    def _unit_warnings(self, scaled: Sequence[Service]) -> list[str]:
         """Warn about targets that do not fit their signal's unit."""
         return [
             f"{service.source}: scaling: signal {target.signal}: {problem}: its count is unchanged"
@@ -107,8 +107,8 @@ class ScalingViews:
             and (problem := declared_problem(declared.unit, target.target))
         ]
 
-    def _unattested(self) -> list[str]:
-        """Sources of pushed samples whose attestation failed since this plane started, the busiest first."""
+    def _attestation_warnings(self) -> list[str]:
+        """Warn about sources whose pushed samples failed attestation since the plane started, worst first."""
         failed: Counter[str] = Counter()
         for (source, code), number in self._rejections().items():
             if code in (Rejection.ATTESTATION, Rejection.UNATTESTED):

@@ -15,7 +15,7 @@ from fleetwarden.ports.stores import Store
 
 
 class SurgePolls:
-    """`thresholds` are those of the last tick."""
+    """Polls the signals of services with `poll_s` between ticks, against the last tick's `thresholds`."""
 
     def __init__(
         self,
@@ -26,19 +26,22 @@ class SurgePolls:
         thresholds: Callable[[], Mapping[Pair, Threshold]],
     ) -> None:
         self._store, self._configuration, self._wakes, self._provider = store, configuration, wakes, provider
-        self._poller = DemandPoller(wakes, thresholds, self._read, time.monotonic, time.process_time)
+        self._poller = DemandPoller(wakes, thresholds, self._read_signals, time.monotonic, time.process_time)
         self._fleet: Fleet | None = None
 
     def run(self) -> None:
-        """A new line gets its first tick at once, since only a tick says what to poll. Raises StoreUnavailable."""
+        """Poll the signals that are due. Raises StoreUnavailable.
+
+        A changed fleet wakes the autoscaler at once, since only a tick determines what to poll.
+        """
         if (fleet := self._configuration.current().fleet) is not self._fleet:
             self._fleet = fleet
             if any(each.scaling is not None and each.scaling.poll_s for each in fleet.services.values()):
                 self._wakes.wake(AUTOSCALER)
         self._poller.run()
 
-    def _read(self, pairs: Sequence[Pair]) -> Mapping[Pair, Reading]:
-        """The ticks report a source that fails."""
+    def _read_signals(self, pairs: Sequence[Pair]) -> Mapping[Pair, Reading]:
+        """Read the signals. A failed source yields `NoSample`, and is left to the ticks to report."""
         try:
             return self._provider.signal_values(pairs, self._store.read(lambda tx: tx.now()))
         except Retryable as error:

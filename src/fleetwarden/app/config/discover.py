@@ -60,7 +60,7 @@ class Discovered:
         return self.found.all_selector is not None or self.has_labels
 
     def as_selector(self, source: str, flags: Mapping[str, str | None]) -> str:
-        """fleet.yml in dry-run mode, with one selector that heals all workloads and updates the labelled ones."""
+        """Render a dry-run fleet.yml whose one selector heals all workloads and updates labelled workloads."""
         given = {flag: value for flag, value in flags.items() if value is not None}
         everything = self.found.all_selector
         scope = {**given, "opt_in": ["update"]} if everything is None else {**everything, **given}
@@ -69,10 +69,10 @@ class Discovered:
         return f"version: 1\n\n{DRY_RUN_GROUP}{listed}"
 
     def registry(self, *, dry_run: bool = False, follow: Track | None = None) -> str:
-        """fleet.yml, with the notes as comments."""
+        """Render fleet.yml with an entry for each discovered service, and the notes as comments."""
         group = {"group": "default"} if dry_run else {}
         entries = [
-            {"name": entry["name"], **group, **entry, **self._follow(str(entry["name"]), follow)}
+            {"name": entry["name"], **group, **entry, **self._follow_entry(str(entry["name"]), follow)}
             for entry in self.found.services
         ]
         notes = "".join(f"# {' '.join(note.split())}\n" for note in self.notes)
@@ -80,8 +80,8 @@ class Discovered:
         hint = FOLLOW_HINT if dry_run and follow is None else ""
         return f"{notes}version: 1\n\n{DRY_RUN_GROUP if dry_run else ''}{services}{hint}"
 
-    def _follow(self, name: str, track: Track | None) -> dict[str, object]:
-        """Nothing for an image that is pinned by its digest."""
+    def _follow_entry(self, name: str, track: Track | None) -> dict[str, object]:
+        """Return the service's `follow` key for this track, or {} if its image is pinned by digest."""
         reference = parse_reference(self.found.images.get(name, ""))
         if track is None or reference is None or reference.digest:
             return {}
@@ -97,7 +97,7 @@ class Discovered:
 
 
 def opt_in_providers() -> dict[str, SubstrateProvider]:
-    """By source: the providers whose selectors can leave healing and updating to labels."""
+    """Return the providers whose selectors can leave healing and updating to labels, by source."""
     return {source: each for each in providers().values() for source in getattr(each, "opt_in_sources", ())}
 
 

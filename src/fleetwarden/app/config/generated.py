@@ -25,7 +25,7 @@ _ALL = "blast_radius: {max_targets: 500, window_s: 1h}"
 
 
 def generate(source: str, settings: Settings, environment: Mapping[str, str]) -> dict[str, str]:
-    """The text of each file, by its name. Raises Misconfigured."""
+    """Return the text of each generated configuration file, by file name. Raises Misconfigured."""
     known = opt_in_providers()
     if (provider := known.get(source)) is None:
         hint = f"for another source, write files: fleetwarden init --from {source}"
@@ -36,11 +36,11 @@ def generate(source: str, settings: Settings, environment: Mapping[str, str]) ->
             raise Misconfigured(f"{variable} does not apply to {source}", hint="remove it")
     carried = CarriedOver(settings, environment)
     urls = notify_targets(settings).urls
-    notify = _notify(urls, settings)
+    notify = _render_notify_yml(urls, settings)
     return {
-        "fleet.yml": _registry(source, flags, settings, carried),
-        "policy.yml": _policy(settings, carried, time_zone(environment)),
-        ENV_FILE: _settings(provider.name, settings, environment),
+        "fleet.yml": _render_fleet_yml(source, flags, settings, carried),
+        "policy.yml": _render_policy_yml(settings, carried, time_zone(environment)),
+        ENV_FILE: _render_env_file(provider.name, settings, environment),
         **({"notify.yml": notify} if urls else {}),
         **{f"{name}.url": f"{url}\n" for name, url in urls.items()},
     }
@@ -55,7 +55,7 @@ def _optional_flags(settings: Settings) -> dict[str, tuple[str, bool]]:
     return {"trust_clone": ("FLEET_TRUST_CLONE", settings.fleet_trust_clone)}
 
 
-def _notify(urls: Mapping[str, str], settings: Settings) -> str:
+def _render_notify_yml(urls: Mapping[str, str], settings: Settings) -> str:
     if settings.fleet_report_at and not settings.fleet_notify_quiet:
         hint = "remove it, or FLEET_NOTIFY_QUIET=false"
         raise Misconfigured("FLEET_REPORT_AT is the time of the quiet style's report", hint=hint)
@@ -70,7 +70,7 @@ def _notify(urls: Mapping[str, str], settings: Settings) -> str:
     return f"version: 1\n\ntargets:\n{targets}\nroutes:\n  - {{{selection}to: [{', '.join(urls)}]}}\n"
 
 
-def _registry(source: str, flags: Sequence[str], settings: Settings, carried: CarriedOver) -> str:
+def _render_fleet_yml(source: str, flags: Sequence[str], settings: Settings, carried: CarriedOver) -> str:
     opt_in = ", ".join(each for each in (HEAL, UPDATE) if each not in carried.unlabelled)
     follow = f"interval_s: {settings.fleet_update_interval:.12g}" + ", notify_only: true" * carried.notify_only
     lines = [
@@ -84,7 +84,7 @@ def _registry(source: str, flags: Sequence[str], settings: Settings, carried: Ca
     return "version: 1\n\ndiscover:\n  - " + "\n    ".join(lines) + "\n"
 
 
-def _policy(settings: Settings, carried: CarriedOver, zone: str) -> str:
+def _render_policy_yml(settings: Settings, carried: CarriedOver, zone: str) -> str:
     rules = ['{kind: "*_service", target: "*", tier: approval_required, ' + _TWENTY + "}"]
     automatic = 'target: "*", tier: auto_notify'
     if HEAL in settings.fleet_auto:
@@ -109,7 +109,7 @@ def _policy(settings: Settings, carried: CarriedOver, zone: str) -> str:
     return text
 
 
-def _settings(substrate: str, settings: Settings, environment: Mapping[str, str]) -> str:
+def _render_env_file(substrate: str, settings: Settings, environment: Mapping[str, str]) -> str:
     own = {"FLEET_RECONCILER": "true", "FLEET_RECONCILER_INTERVAL": "10", "FLEET_ACTUATOR": substrate}
     own |= SCALE_SETTINGS if SCALE in settings.fleet_auto else {}
     own |= {"FLEET_DATA_DIR": str(settings.fleet_data_dir)}

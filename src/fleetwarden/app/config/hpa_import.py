@@ -34,7 +34,7 @@ class Imported(Record):
     problems: tuple[Problem, ...] = ()
 
     def as_json(self) -> dict[str, JsonValue]:
-        """One object, or several under `items`."""
+        """Serialise the import: a single object, or `items` and `problems` if there are several or problems."""
         file, rendered = _signals_file(self.items), list[dict[str, JsonValue]]()
         for item in self.items:
             defined = [signal for signal in item.signals if signal.source != LOCAL]
@@ -46,7 +46,10 @@ class Imported(Record):
         return {"items": rendered, "problems": [str(problem) for problem in self.problems]}
 
     def text(self) -> str:
-        """One YAML document per object, with notes as comments.  The last one also holds the signals of all."""
+        """Render one YAML document per object, with notes as comments.
+
+        The last document also contains the signals of all objects.
+        """
         lines: list[str] = []
         for item in self.items:
             lines += ["---"] if lines else []
@@ -86,7 +89,7 @@ def imported_hpa(name: str, content: bytes, folder: Path | None = None) -> Impor
     problems: list[Problem] = []
     taken = set(USAGE)
     fleet = Fleet() if folder is None else load_fleet(folder, providers())
-    for node in _autoscalers(name, yaml_tree.decode(content, name), problems):
+    for node in _parse_autoscalers(name, yaml_tree.decode(content, name), problems):
         try:
             item = _as_declared(import_hpa(node, taken), fleet)
             read_signals_file(located(_signals_file([item]), name, node.line))
@@ -113,8 +116,8 @@ def _is_target(spec: object, item: ImportedHpa) -> bool:
     return spec.workload.name == item.service and item.namespace in ("", spec.workload.scope)
 
 
-def _autoscalers(name: str, text: str, problems: list[Problem]) -> Iterator[Node]:
-    """Documents of other kinds are not parsed, so they need not be valid."""
+def _parse_autoscalers(name: str, text: str, problems: list[Problem]) -> Iterator[Node]:
+    """Yield the autoscalers in a YAML stream. Other documents are not parsed, so they may be invalid."""
     line = 0
     for document in _SEPARATOR.split(text):
         if any(kind in document for kind in VERSIONS):

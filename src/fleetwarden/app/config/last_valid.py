@@ -5,5 +5,8 @@ from fleetwarden.app.settings import Settings
 
 
 def last_valid_copies(settings: Settings) -> LastValidCopies | None:
-    """Generated files have none: they are written at each start, and one that is gone was switched off."""
+    """Return the store of last valid file contents, or None if the configuration is generated.
+
+    Generated files are written at each start, and a missing file means that its feature was switched off.
+    """
     return None if settings.generated else LastValidCopies(settings.fleet_data_dir, settings.config_dir)

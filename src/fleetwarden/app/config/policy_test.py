@@ -52,7 +52,10 @@ def policy_in(text: str, name: str) -> Policy:
 
 
 def known_services(folder: Path) -> dict[str, dict[str, JsonValue]]:
-    """What rules and commands depend on, for each service of a configuration folder. Empty if none can be read."""
+    """Return the service fields that rules and commands depend on, by service name.
+
+    The result is empty if no service can be read from the folder.
+    """
     fleet = load_fleet(folder, providers())
     return {
         service.name: {
@@ -109,7 +112,7 @@ def explain(
 
 
 def described(explained: Explained, request: Mapping[str, JsonValue]) -> ExplainedRuling:
-    """An explanation in the form of a response, without implied kinds or a deferral."""
+    """Serialise an explained ruling as a response, without implied kinds or a deferral."""
     ruling = explained.ruling
     return {
         "request": dict(request),

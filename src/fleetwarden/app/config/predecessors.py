@@ -62,7 +62,7 @@ _RESTRICTING = {
 }
 
 
-def _substitute(name: str, table: Mapping[str, str]) -> str | None:
+def _lookup_by_pattern(name: str, table: Mapping[str, str]) -> str | None:
     """The entry of the first pattern that matches a variable's name."""
     return next((text for pattern, text in table.items() if re.fullmatch(pattern, name)), None)
 
@@ -76,12 +76,15 @@ class CarriedOver:
         self._schedule = "" if settings.fleet_update_hours else self._values.get(_SCHEDULE, "")
 
     def _is_on(self, name: str) -> bool:
-        """A mistyped value restricts too."""
+        """Whether a variable is set and not false. A mistyped value counts as on, so it still restricts."""
         return name in self._values and as_boolean(self._values[name]) is not False
 
     @property
     def unlabelled(self) -> set[str]:
-        """Watchtower's default of all containers is not assumed, since its arguments are unknown."""
+        """The features (heal, update) that also apply to containers without a label.
+
+        Watchtower's default of all containers is not assumed, since its arguments are unknown.
+        """
         chosen = self._settings.fleet_update_only or self._values.get(_SCOPE, "none") != "none"
         updates = bool(chosen or _LABEL_ENABLE in self._values) and not self._is_on(_LABEL_ENABLE)
         own = set(self._settings.fleet_unlabelled)
@@ -91,7 +94,7 @@ class CarriedOver:
 
     @property
     def narrowing(self) -> dict[str, str]:
-        """Keys of the selector. Raises Misconfigured."""
+        """The selector keys that limit which containers are healed or updated. Raises Misconfigured."""
         only, excepted = self._settings.fleet_update_only, self._values.get(_EXCEPT, "")
         for name, value in (("FLEET_UPDATE_ONLY", only), (_EXCEPT, excepted)):
             try:
@@ -118,10 +121,12 @@ class CarriedOver:
     @property
     def guards(self) -> list[str]:
         """The variables that may restrict updates in a way that is not honoured."""
-        return [name for name in sorted(self._values) if name.startswith("WATCHTOWER_") and self._restricts(name)]
+        return [
+            name for name in sorted(self._values) if name.startswith("WATCHTOWER_") and self._may_restrict_updates(name)
+        ]
 
-    def _restricts(self, name: str) -> bool:
-        if name in _HONOURED or _substitute(name, _HARMLESS) is not None:
+    def _may_restrict_updates(self, name: str) -> bool:
+        if name in _HONOURED or _lookup_by_pattern(name, _HARMLESS) is not None:
             return False
         value = self._values[name]
         polls = as_boolean(self._values.get(_API_POLLS)) is True
@@ -143,17 +148,17 @@ class CarriedOver:
     def guard_warnings(self) -> Iterator[str]:
         """One warning for each variable that makes updates require approval."""
         for name in sorted(self.guards):
-            substitute = _substitute(name, _HARMLESS | _RESTRICTING)
+            substitute = _lookup_by_pattern(name, _HARMLESS | _RESTRICTING)
             remedy = substitute or "fleetwarden does not know it, and it may restrict updates"
             yield f"{name} is not honoured, so every update requires approval until it is removed: {remedy}"
 
     def warnings(self) -> Iterator[str]:
-        """They name no value, which may be a secret."""
+        """Yield warnings about the carried-over variables. No warning quotes a value, which may be a secret."""
         yield from self.guard_warnings()
         honoured, guards = {*_HONOURED, *[_SCHEDULE] * bool(self._schedule and self.window)}, self.guards
         by_substitute: dict[str, list[str]] = {}
         for name in sorted(self._values.keys() - honoured):
-            substitute = _substitute(name, _HARMLESS | _RESTRICTING)
+            substitute = _lookup_by_pattern(name, _HARMLESS | _RESTRICTING)
             if name not in guards and substitute is not None:
                 by_substitute.setdefault(substitute, []).append(name)
         for substitute, names in by_substitute.items():

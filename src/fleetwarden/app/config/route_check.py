@@ -8,7 +8,7 @@ from fleetwarden.domain.parsing.values import close
 
 
 def unmatched_routes(document: NotifyDocument, fleet: Fleet) -> list[tuple[Route, str]]:
-    """A warning for each route whose group does not exist. None while the registry is unknown."""
+    """Return each route whose group does not exist, with a warning. Empty while the registry is unknown."""
     grouped = [route for route in document.routes if route.group]
     if not grouped or fleet.error or not (fleet.services or fleet.selectors or fleet.groups):
         return []

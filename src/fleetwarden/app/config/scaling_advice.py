@@ -26,8 +26,8 @@ def scaling_advice(fleet: Fleet, signals: SignalsDocument, tick_s: float) -> Ite
     for service in fleet.services.values():
         if (block := service.scaling) is None:
             continue
-        found = list(_of_block(service, block, tick_s)) if block.controller_mode == NATIVE else []
-        found += _of_own_signals(service, block, all_signals, known.keys())
+        found = list(_advice_on_block(service, block, tick_s)) if block.controller_mode == NATIVE else []
+        found += _advice_on_own_signals(service, block, all_signals, known.keys())
         spec: object = service.spec
         if block.controller_mode == NATIVE and isinstance(spec, UsageAdvisor):
             used = [target.signal for target in block.signals if target.signal in measured]
@@ -38,7 +38,7 @@ def scaling_advice(fleet: Fleet, signals: SignalsDocument, tick_s: float) -> Ite
         yield from ((f"{service.source}: scaling of {service.name}: {text}", remedy) for text, remedy in found)
 
 
-def _of_own_signals(
+def _advice_on_own_signals(
     service: Service, block: ScalingBlock, signals: SignalsDocument, known: Collection[str]
 ) -> Iterator[tuple[str, str]]:
     if could_not_wake(service, signals.definition):
@@ -49,7 +49,7 @@ def _of_own_signals(
             yield f"{name} is read as a metric of its replicas{hint}", "correct the name, or define it in signals.yml"
 
 
-def _of_block(service: Service, block: ScalingBlock, tick_s: float) -> Iterator[tuple[str, str]]:
+def _advice_on_block(service: Service, block: ScalingBlock, tick_s: float) -> Iterator[tuple[str, str]]:
     if (seconds := growth_time_s(block, tick_s)) is not None and seconds > SLOW_S:
         faster = f"set scale_up_step: {block.max} and cooldown_up_s: 15, without stabilization"
         if block.behavior is not None:

@@ -11,13 +11,17 @@ from fleetwarden.domain.signals.parser import SignalsDocument
 
 
 class SecretFile(NamedTuple):
-    """`name` is relative to the configuration folder, or "" if the source has no such file."""
+    """A secret file of a source, with the function that reads it.
+
+    `name` is relative to the configuration folder, or "" if the source has no such file.
+    """
 
     source: str
     name: str
     read: Callable[[Path], object]
 
     def problem(self, folder: Path) -> str:
+        """Return why the file is unreadable or invalid, or ""."""
         try:
             self.read(folder / self.name)
         except ValueError as error:

@@ -88,7 +88,7 @@ class SelectedConfiguration:
             return declared
         with self._lock:
             if self._inputs != (inputs := (declared, self._results)):
-                self._inputs, self._merged = inputs, self._merge(declared)
+                self._inputs, self._merged = inputs, self._merge_selected(declared)
             return self._merged
 
     def refresh(self) -> bool:
@@ -114,7 +114,7 @@ class SelectedConfiguration:
         fresh = []
         for selector in selectors:
             try:
-                fresh.append(self._list(selector))
+                fresh.append(self._build_listing(selector))
             except FleetError as error:
                 errors[key_of(selector)] = str(error)
         try:
@@ -140,7 +140,10 @@ class SelectedConfiguration:
                 self._noted = selected
 
     def _discover(self, selector: Selector) -> Discovered:
-        """Listing an engine's containers is most of an idle plane's work, so it is not repeated without a change."""
+        """Discover the selector's workloads, reusing the last result while nothing has changed.
+
+        Listing an engine's containers is most of an idle plane's work.
+        """
         source, options = selector.query
         key, now = key_of(selector), self._clock.monotonic()
         at, discovered = self._discovered.pop(key, (now, None))
@@ -150,7 +153,7 @@ class SelectedConfiguration:
         self._discovered[key] = at, discovered
         return discovered
 
-    def _list(self, selector: Selector) -> Listing:
+    def _build_listing(self, selector: Selector) -> Listing:
         discovered = self._discover(selector)
         found, substrate, entries = discovered.found, discovered.substrate, {}
         key = key_of(selector)
@@ -193,7 +196,10 @@ class SelectedConfiguration:
         return msgspec.structs.replace(fresh, entries=entries, ephemeral=ephemeral)
 
     def _may_have_vanished(self, workload: str, seen: ObservedService | None, listed_uid: str | None) -> bool:
-        """A namesake that the selector does not match is another workload."""
+        """Whether a workload that is no longer listed may have vanished recently, and should be kept.
+
+        A workload of the same name that the selector does not match is another workload.
+        """
         if seen is None:
             now = self._clock.monotonic()
             return listed_uid is not None and now - self._unobserved_since.setdefault(workload, now) < UNOBSERVED_KEPT_S
@@ -201,7 +207,7 @@ class SelectedConfiguration:
         recent = (seen.since or seen.observed_at) > self._clock.now() - VANISHED_KEPT
         return seen.ephemeral and recent and not (seen.uid and listed_uid and seen.uid != listed_uid)
 
-    def _merge(self, declared: Configuration) -> Configuration:
+    def _merge_selected(self, declared: Configuration) -> Configuration:
         selectors = tuple(
             msgspec.structs.replace(each, default_window_s=self._watch_window_s) for each in declared.fleet.selectors
         )

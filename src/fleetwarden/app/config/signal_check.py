@@ -11,7 +11,7 @@ from fleetwarden.domain.signals.parser import SignalsDocument
 
 
 def undefined_signals(fleet: Fleet, signals: SignalsDocument) -> Iterator[str]:
-    """Yield one problem for each use. `signals` includes the built-in definitions."""
+    """Yield a problem for each use of an undefined signal. `signals` includes the built-in definitions."""
     signals = with_line_signals(signals, fleet.services.values())
     known = {*MEASURED, *signals.definitions}
     for service in fleet.services.values():

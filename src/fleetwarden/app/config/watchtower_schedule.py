@@ -14,7 +14,7 @@ _ALL_DAY = re.compile(r"\S+ \S+ \*(/[1-6])? [*?] \* [*?]")
 
 
 def window(schedule: str) -> dict[str, JsonValue]:
-    """The window, without its zone, of a schedule with one time of day. It is empty for any other."""
+    """Convert a schedule with one time of day to a window without a zone. Any other schedule gives {}."""
     numeric = re.sub("|".join(_DAYS), lambda day: str(_DAYS.index(day[0])), _with_six_fields(schedule))
     if (found := _AT_A_TIME.fullmatch(numeric)) is None:
         return {}
@@ -36,7 +36,10 @@ def is_frequent(schedule: str) -> bool:
 
 
 def _with_six_fields(schedule: str) -> str:
-    """Five fields are those of crontab, without seconds, as the maintained fork of Watchtower reads them."""
+    """Normalise a cron schedule to six fields, seconds first.
+
+    Five fields are those of crontab, without seconds, as the maintained fork of Watchtower reads them.
+    """
     fields = schedule.lower().split()
     text = " ".join(["0", *fields] if len(fields) == 5 else fields)
     return _NAMED.get(text, text)

@@ -63,7 +63,10 @@ class Event(NamedTuple):
 
 
 class Timeline(NamedTuple):
-    """`next` is the cursor of the following page, or "". `searched_to` is set if the page ended before it was full."""
+    """One page of the timeline.
+
+    `next` is the cursor of the following page, or "". `searched_to` is set if the page ended before it was full.
+    """
 
     events: Sequence[Event]
     next: str
@@ -105,19 +108,22 @@ class Activity:
         selections = [*TOPICS[topic], *([_VOTES] if person and topic in ("", "approvals") else [])]
         selections = [replace(each, person=person) for each in selections]
         if service := service.strip():
-            names = _matching(service, services)
-            selections = [replace(each, targets=_targets(each, names, services)) for each in selections]
+            names = _matching_service_names(service, services)
+            selections = [replace(each, targets=_filter_targets(each, names, services)) for each in selections]
 
         def read(tx: Tx) -> Timeline:
             found = merged(tx, selections, until=until, cursor=cursor, limit=limit)
-            events = [Event(table, rfc3339(at), _record(tx, table, seq)) for table, seq, at in found.rows]
+            events = [Event(table, rfc3339(at), _serialise_row(tx, table, seq)) for table, seq, at in found.rows]
             return Timeline(events, found.next, found.searched_to)
 
         return self._store.read(read)
 
 
-def _matching(text: str, services: Mapping[str, Service]) -> list[str]:
-    """The service of that name, or else those whose names contain the text. It may also name one that was removed."""
+def _matching_service_names(text: str, services: Mapping[str, Service]) -> list[str]:
+    """Return the service name that equals `text`, or else the names that contain it.
+
+    Without an equal name, `text` itself is included too, because it may name a removed service.
+    """
     if text in services:
         return [text]
     wanted = text.casefold()
@@ -125,8 +131,11 @@ def _matching(text: str, services: Mapping[str, Service]) -> list[str]:
     return same or [*dict.fromkeys((text, wanted)), *(name for name in services if wanted in name.casefold())]
 
 
-def _targets(selection: Selection, names: Sequence[str], services: Mapping[str, Service]) -> tuple[str, ...]:
-    """A freeze also concerns a service if it is of the service's group, of a kind of action or of the whole fleet."""
+def _filter_targets(selection: Selection, names: Sequence[str], services: Mapping[str, Service]) -> tuple[str, ...]:
+    """Return the targets by which a selection is filtered for these services.
+
+    A freeze also concerns a service if it is of the service's group, of a kind of action or of the whole fleet.
+    """
     if selection.kinds != _FREEZES.kinds:
         return tuple(names)
     return (*names, *{services[name].group for name in names if name in services}, *ACTUATED_KINDS, "")
@@ -162,7 +171,7 @@ def _positions(cursor: str, count: int) -> list[int]:
     return [int(each) for each in cursor.split("-") if each]
 
 
-def _record(tx: Tx, table: Table, seq: int) -> Mapping[str, Any]:
+def _serialise_row(tx: Tx, table: Table, seq: int) -> Mapping[str, Any]:
     if table is Table.INCIDENTS:
         incident = tx.incidents.get(seq)
         return incident_view(incident, incident_names(tx, [incident])[seq])

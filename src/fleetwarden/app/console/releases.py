@@ -43,14 +43,14 @@ class FleetRelease(NamedTuple):
 
 
 class PastReleases(NamedTuple):
-    """`next` is the cursor of the following page, or ""."""
+    """One page of past releases. `next` is the cursor of the following page, or ""."""
 
     items: Sequence[FleetRelease]
     next: str
 
 
 class FleetReleases:
-    """Each method raises Forbidden or StoreUnavailable."""
+    """Lists the fleet's releases. Each method may raise Forbidden or StoreUnavailable."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -72,18 +72,21 @@ class FleetReleases:
         return self._store.read(read)
 
     def past(self, caller: Caller, *, cursor: str = "", limit: int = 30) -> PastReleases:
-        """An automatic rollback is left out, since the result of the release that it undoes says so."""
+        """Return one page of finished releases.
+
+        An automatic rollback is left out, since the result of the release that it undoes says so.
+        """
         require(caller, Role.VIEWER)
 
         def read(tx: Tx) -> PastReleases:
             page = merged(tx, TOPICS["releases"], cursor=cursor, limit=limit)
-            found = (_past(tx, table, seq, at) for table, seq, at in page.rows)
+            found = (_past_release_of_row(tx, table, seq, at) for table, seq, at in page.rows)
             return PastReleases([each for each in found if each and each.result not in _UNFINISHED], page.next)
 
         return self._store.read(read)
 
 
-def _past(tx: Tx, table: Table, seq: int, at: Micros) -> FleetRelease | None:
+def _past_release_of_row(tx: Tx, table: Table, seq: int, at: Micros) -> FleetRelease | None:
     if table is Table.WATCHES:
         watch = tx.watches.get(seq)
         history = tx.releases.of(watch.service)

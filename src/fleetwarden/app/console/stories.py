@@ -26,7 +26,10 @@ JUDGED_MAX = 50  # of the held grants, for which policy is asked
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Story:
-    """`held` is why policy keeps a granted request from beginning, and `doing` what its rollout is doing now."""
+    """The records of one request: its decision, approval, action and watch.
+
+    `held` is why policy keeps a granted request from beginning, and `doing` what its rollout is doing now.
+    """
 
     decision: core.Decision
     approval: core.Approval | None
@@ -46,14 +49,17 @@ class HeldGrant:
 
 
 class Stories:
-    """Each method raises Forbidden or StoreUnavailable."""
+    """Looks up the story of a request. Each method may raise Forbidden or StoreUnavailable."""
 
     def __init__(self, store: Store, configuration: ConfigurationSource) -> None:
         self._store = store
         self._configuration = configuration
 
     def of(self, caller: Caller, record_id: str) -> Story:
-        """Raises NotFound, or Misconfigured for an id without one of the `PREFIXES`."""
+        """Return the story that a record belongs to.
+
+        Raises NotFound, or Misconfigured for an id without one of the `PREFIXES`.
+        """
         require(caller, Role.VIEWER)
         inputs = PolicyInputs(self._configuration)
 

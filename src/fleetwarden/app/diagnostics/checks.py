@@ -52,7 +52,7 @@ class Finding(Record):
 
 
 def plain(findings: Sequence[Finding]) -> dict[str, JsonValue]:
-    """`{findings, errors, warnings}`."""
+    """Serialise findings as `{findings, errors, warnings}`."""
     return {
         "findings": [
             {"check": finding.check, "level": finding.level, "told": finding.told, "hint": finding.hint or None}
@@ -91,9 +91,9 @@ def examine_store(store: Readable, clock: Clock) -> list[Finding]:
 
 def _in_store(tx: Tx, clock: Clock, time: Timekeeper) -> list[Finding]:
     now = tx.now()
-    of_plane = [*_skew(time.to_wall(now), clock.now()), *_steps(time)]
-    of_plane += [*_freezes(tx), *_queue(tx, now), *_unknown(tx), *_tokens(tx, now)]
-    return [*_incidents(tx), *failed_releases(tx), *_alerts(tx), *of_plane]
+    of_plane = [*_check_clock_skew(time.to_wall(now), clock.now()), *_steps(time)]
+    of_plane += [*_check_freezes(tx), *_queue(tx, now), *_check_unknown_outcomes(tx), *_check_tokens(tx, now)]
+    return [*_check_incidents(tx), *failed_releases(tx), *_alerts(tx), *of_plane]
 
 
 def _alerts(tx: Tx) -> list[Finding]:
@@ -102,8 +102,8 @@ def _alerts(tx: Tx) -> list[Finding]:
     return [Finding(check="alerts", level="warning", told=message, hint=hint)] if message else []
 
 
-def _incidents(tx: Tx) -> list[Finding]:
-    """Only warnings, since the plane itself works."""
+def _check_incidents(tx: Tx) -> list[Finding]:
+    """Report open incidents and repeated failures, only as warnings, since the plane itself works."""
     incidents = [each for each in tx.incidents.open() if each.failing or each.storms]
     names = incident_names(tx, shown := incidents[:INCIDENTS_MAX])
     lines = [
@@ -122,7 +122,7 @@ def _incidents(tx: Tx) -> list[Finding]:
 
 
 def failed_releases(tx: Tx) -> list[Finding]:
-    """The services that run a release which has failed or is in quarantine."""
+    """Warn about each service that runs a release which has failed or is in quarantine."""
     failed = {
         name: f"{release.revision.version or 'a release'}, which has failed"
         for name, history in tx.releases.open().items()
@@ -148,7 +148,7 @@ def failed_releases(tx: Tx) -> list[Finding]:
     ]
 
 
-def _skew(theirs: Micros, ours: Micros) -> list[Finding]:
+def _check_clock_skew(theirs: Micros, ours: Micros) -> list[Finding]:
     apart = abs(theirs - ours) // SECOND
     if apart < SKEW_WARNING_S:
         return [Finding(check="clock", level="ok", told="the store's clock and this machine's agree")]
@@ -168,7 +168,7 @@ def _steps(time: Timekeeper) -> list[Finding]:
     return [Finding(check="clock", level="warning", told=message, hint=hint)] if message else []
 
 
-def _freezes(tx: Tx) -> list[Finding]:
+def _check_freezes(tx: Tx) -> list[Finding]:
     epochs = {epoch.freeze_seq: epoch for epoch in tx.epochs.holding()}
     found = []
     for freeze in tx.freezes.active():
@@ -186,7 +186,7 @@ def _freezes(tx: Tx) -> list[Finding]:
     return found or [Finding(check="freeze", level="ok", told="nothing is frozen")]
 
 
-def _waits_s(tx: Tx, now: Micros) -> int:
+def _queue_wait_s(tx: Tx, now: Micros) -> int:
     """Estimate how long due work has been waiting, from the newest ready items."""
     due = tx.work.next_due()
     if due is None or now - due <= QUEUE_WAITS_S * SECOND:
@@ -197,7 +197,7 @@ def _waits_s(tx: Tx, now: Micros) -> int:
 
 
 def _queue(tx: Tx, now: Micros) -> list[Finding]:
-    late = _waits_s(tx, now)
+    late = _queue_wait_s(tx, now)
     if late > QUEUE_WAITS_S:
         message = f"the queue does not drain: a step has been waiting for {late} s"
         hint = "is a plane running?  'fleetwarden work list --state ready' names the steps"
@@ -213,7 +213,7 @@ def _queue(tx: Tx, now: Micros) -> list[Finding]:
     return [Finding(check="queue", level="ok", told="no work item is overdue")]
 
 
-def _unknown(tx: Tx) -> list[Finding]:
+def _check_unknown_outcomes(tx: Tx) -> list[Finding]:
     rows = tx.outbox.in_state(OutboxState.RECOVERY_PENDING)
     if not rows:
         return [Finding(check="outcomes", level="ok", told="every outcome is known")]
@@ -221,7 +221,7 @@ def _unknown(tx: Tx) -> list[Finding]:
     return [Finding(check="outcomes", level="warning", told=message, hint="fleetwarden recover list")]
 
 
-def _tokens(tx: Tx, now: Micros) -> list[Finding]:
+def _check_tokens(tx: Tx, now: Micros) -> list[Finding]:
     unrevoked = [token for token in tx.tokens.all() if token.revoked_at is None]
     found = []
     for token in unrevoked:
@@ -298,7 +298,14 @@ class Diagnosis:
             Finding(check="settings", level="warning", told=warning, hint="in the settings or the configuration folder")
             for warning in self._warnings
         ]
-        found = [*self._passes(), *self._held(), *self._dependencies(), *self._hosts(), *self._placement(), *settings]
+        found = [
+            *self._check_passes(),
+            *self._check_leases_held(),
+            *self._check_dependencies(),
+            *self._check_hosts(),
+            *self._check_shards(),
+            *settings,
+        ]
         with suppress(FleetError):  # the store check reports this
             found += self._store.read(self._further)
         stored = examine_store(self._store, self._clock)
@@ -315,7 +322,7 @@ class Diagnosis:
 
     def _stalled(self) -> list[str]:
         """List stalled components for the readiness probe, without service names or secrets. Never raises."""
-        found = [*self._passes(), *self._held()]
+        found = [*self._check_passes(), *self._check_leases_held()]
         if self._store_failure():
             found.append(Finding(check="store", level="error", told="the store is not writable"))
         try:
@@ -324,7 +331,7 @@ class Diagnosis:
             found.append(Finding(check="store", level="error", told="the store cannot be read"))
         return [f"{finding.check}: {finding.told}" for finding in found if finding.level == "error"]
 
-    def _passes(self) -> list[Finding]:
+    def _check_passes(self) -> list[Finding]:
         found = []
         for name, state in sorted(self._ticks.items()):
             if state.late:
@@ -347,7 +354,7 @@ class Diagnosis:
                 )
         return found or [Finding(check="pass", level="ok", told=f"{len(self._ticks)} passes run on time")]
 
-    def _held(self) -> list[Finding]:
+    def _check_leases_held(self) -> list[Finding]:
         try:
             now, leases = self._store.read(lambda tx: (tx.now(), tx.leases.list()))
         except FleetError:
@@ -365,7 +372,7 @@ class Diagnosis:
         ]
         return found or [Finding(check="lease", level="ok", told="every lease is held")]
 
-    def _hosts(self) -> list[Finding]:
+    def _check_hosts(self) -> list[Finding]:
         try:
             silent = self._silent_hosts()
         except FleetError:
@@ -373,7 +380,7 @@ class Diagnosis:
         hint = "check that each host's plane and engine run, with the same settings, and that each host's name is right"
         return [Finding(check="host", level="error", told=message, hint=hint) for message in silent]
 
-    def _placement(self) -> list[Finding]:
+    def _check_shards(self) -> list[Finding]:
         if self._shards is None:
             return []
         try:
@@ -384,7 +391,7 @@ class Diagnosis:
         found = [Finding(check="shards", level="error", told=problem, hint=hint) for problem in problems]
         return found or [Finding(check="shards", level="ok", told="every shard has an owner")]
 
-    def _dependencies(self) -> list[Finding]:
+    def _check_dependencies(self) -> list[Finding]:
         found = []
         for name, dependency in sorted(self._health.evidence().dependencies.items()):
             if dependency.status is not HealthStatus.HEALTHY and name != "store" and not name.startswith("controller:"):

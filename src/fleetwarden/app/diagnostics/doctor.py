@@ -64,7 +64,7 @@ def examine_files(config_dir: Path | None, environ: Mapping[str, str], *, select
         hint = error.hint or "to list them all: fleetwarden docs settings"
         found = [Finding(check="settings", level="error", told=problem, hint=hint) for problem in problems]
         return LocalExamination(found, None, None)
-    found = [*_settings(settings), *_configuration(settings, select=select)]
+    found = [*_check_settings(settings), *_check_configuration(settings, select=select)]
     found += [
         finding for check in (_signals, _events, _playbooks, _notify, sso.examine_file) for finding in check(settings)
     ]
@@ -76,13 +76,13 @@ def examine_here(config_dir: Path | None, environ: Mapping[str, str], failed: Co
     files = examine_files(config_dir, environ, select=True)
     if (settings := files.settings) is None:
         return files
-    found = [*files.findings, *_folder(settings), _heartbeat(settings)]
+    found = [*files.findings, *_check_data_folder(settings), _check_heartbeat(settings)]
     try:
         running = running_plane(settings)
     except Misconfigured as error:
         running = None
         found.append(Finding(check="plane", level="error", told=error.message, hint=error.hint))
-    found += [_plane(settings, running), *_store(settings, running)]
+    found += [_check_running_plane(settings, running), *_check_store(settings, running)]
     fleet = _selected(settings).current().fleet
     problems = diagnose_substrates(settings, environ, fleet, {*failed, *(each.service for each in found)})
     if settings.generated and "FLEET_AUTO" in environ:  # another shell does not have the plane's variables
@@ -119,7 +119,7 @@ def _of_substrate(problem: str) -> Finding:
     return Finding(check="substrate", level="error", told=problem, hint=hint)
 
 
-def _settings(settings: Settings) -> list[Finding]:
+def _check_settings(settings: Settings) -> list[Finding]:
     found = [
         Finding(check="settings", level="warning", told=str(warning), hint="correct it or leave it out")
         for warning in settings.warnings
@@ -129,7 +129,7 @@ def _settings(settings: Settings) -> list[Finding]:
     return found or [Finding(check="settings", level="ok", told=f"read for {settings.config_dir}{note}")]
 
 
-def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
+def _check_configuration(settings: Settings, *, select: bool) -> list[Finding]:
     if not settings.config_dir.is_dir():
         message = f"there is no configuration folder {settings.config_dir}"
         return [Finding(check="configuration", level="error", told=message, hint="create one with fleetwarden init")]
@@ -164,7 +164,7 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     signals, tick_s = _signals_file(settings).current(), settings.fleet_autoscaler_interval
     for warning, hint in scaling_advice(fleet, signals, tick_s):
         found.append(Finding(check="scaling", level="warning", told=warning, hint=hint))
-    found += _undefined_signals(settings, fleet)
+    found += _check_undefined_signals(settings, fleet)
     hint = "pass it in a variable of an env_file, whose values are not stored"
     found += [Finding(check="secrets", level="warning", told=each, hint=hint) for each in secrets_in_clear(fleet)]
     notifies = Tier.AUTO_NOTIFY in (policy.defaults.tier, *(rule.tier for rule in policy.rules))
@@ -178,8 +178,11 @@ def _configuration(settings: Settings, *, select: bool) -> list[Finding]:
     return found or [Finding(check="configuration", level="ok", told=valid)]
 
 
-def _undefined_signals(settings: Settings, fleet: Fleet) -> list[Finding]:
-    """A signal provider of the user's own may know signals that no file defines."""
+def _check_undefined_signals(settings: Settings, fleet: Fleet) -> list[Finding]:
+    """Report the signals that the fleet uses and nothing defines.
+
+    The check is skipped for a custom signal provider, which may know signals that no file defines.
+    """
     file = _signals_file(settings)
     if file.problems or settings.fleet_signal_provider:
         return []
@@ -214,7 +217,7 @@ def _signals(settings: Settings) -> list[Finding]:
 
 
 def _secret_files(check: str, settings: Settings, files: Iterable[SecretFile]) -> Iterator[Finding]:
-    """A missing file is only a warning, because the plane's host may have it."""
+    """Report unusable secret files. A missing file is only a warning: the plane's host may have it."""
     for file in files:
         if file.name and (problem := file.problem(settings.config_dir)):
             level: Level = "error" if os.path.lexists(settings.config_dir / file.name) else "warning"
@@ -263,7 +266,7 @@ def _events(settings: Settings) -> list[Finding]:
     return found or [Finding(check="events", level="ok", told=message)]
 
 
-def _folder(settings: Settings) -> list[Finding]:
+def _check_data_folder(settings: Settings) -> list[Finding]:
     folder = settings.fleet_data_dir
     if not folder.is_dir():
         message = f"there is no data folder {folder} yet"
@@ -294,7 +297,7 @@ def _folder(settings: Settings) -> list[Finding]:
     return [Finding(check="data folder", level="ok", told=f"{folder} is private, {free // _MIB} MiB are free")]
 
 
-def _heartbeat(settings: Settings) -> Finding:
+def _check_heartbeat(settings: Settings) -> Finding:
     if settings.fleet_heartbeat_url:
         return Finding(check="heartbeat", level="ok", told="a heartbeat URL is set")
     message = "no heartbeat is set, so the plane cannot alert anyone if it stops or its host fails"
@@ -302,7 +305,7 @@ def _heartbeat(settings: Settings) -> Finding:
     return Finding(check="heartbeat", level="warning", told=message, hint=hint)
 
 
-def _plane(settings: Settings, running: RunningPlane | None) -> Finding:
+def _check_running_plane(settings: Settings, running: RunningPlane | None) -> Finding:
     if running is None:
         how = " --from docker (or swarm)" * settings.generated
         return Finding(
@@ -317,7 +320,7 @@ def _plane(settings: Settings, running: RunningPlane | None) -> Finding:
     return Finding(check="plane", level="ok", told=f"{owner} holds the data folder and listens at {running.url}")
 
 
-def _store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
+def _check_store(settings: Settings, running: RunningPlane | None) -> list[Finding]:
     file = database_file(settings)
     if file is not None and (outdated := outdated_sqlite()):
         return [Finding(check="store", level="error", told=outdated.message, hint=outdated.hint)]

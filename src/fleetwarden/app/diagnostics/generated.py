@@ -20,16 +20,19 @@ WATCHTOWER_LOGINS = Path("/config.json")
 def examine_generated(
     settings: Settings, environment: Mapping[str, str], fleet: Fleet, problems: Collection[str] = ()
 ) -> list[Finding]:
-    """`problems` are those that the substrates have diagnosed."""
+    """Report what a plane without files manages, and which settings it lacks.
+
+    `problems` are the problems that the substrates have diagnosed.
+    """
     carried = CarriedOver(settings, environment)
     warnings = [
         *["no container is managed"] * (not fleet.services),
-        *_notifications(settings),
+        *_notification_warnings(settings),
         *_unused_logins(environment),
         *carried.warnings(),
     ]
     guarded = {each.service for each in problems if isinstance(each, ApprovalAdvice)}
-    managed = _managed(settings, carried, fleet, time_zone(environment), guarded)
+    managed = _describe_managed_services(settings, carried, fleet, time_zone(environment), guarded)
     return [
         *(Finding(check="managed", level="ok", told=line) for line in managed),
         *(Finding(check="managed", level="warning", told=warning) for warning in warnings),
@@ -37,7 +40,10 @@ def examine_generated(
 
 
 def variable_warnings(settings: Settings, environment: Mapping[str, str]) -> list[str]:
-    """The variables that disable a target or make updates ask. The plane reports them, since other shells lack them."""
+    """Warn about variables that disable a notification target or make updates require approval.
+
+    The plane reports these warnings itself, since other shells lack its variables.
+    """
     if not settings.generated:
         return []
     try:
@@ -47,7 +53,7 @@ def variable_warnings(settings: Settings, environment: Mapping[str, str]) -> lis
     return [*disabled, *CarriedOver(settings, environment).guard_warnings()]
 
 
-def _managed(
+def _describe_managed_services(
     settings: Settings, carried: CarriedOver, fleet: Fleet, zone: str, guarded: Collection[str]
 ) -> Iterator[str]:
     services = sorted(fleet.services.items())
@@ -65,7 +71,7 @@ def _managed(
         del groups[UPDATE]
     for kind, names in groups.items():
         none = f"none yet; label a container {labels[kind]}, or add {kind} to FLEET_UNLABELLED"
-        yield f"{kind.title()}s {_how(kind, settings, carried, zone)}: {_listed(names) or none}"
+        yield f"{kind.title()}s {_describe_automation(kind, settings, carried, zone)}: {_listed(names) or none}"
     scaled = [name for name, each in services if each.scaling is not None]
     if SCALE in settings.fleet_auto:
         yield f"Scales unasked: {_listed(scaled) or 'none yet; label a service fleetwarden.autoscale="2-10 cpu=70"'}"
@@ -79,7 +85,7 @@ def _managed(
         yield f"Updates after an approval, as the warnings explain: {_listed(approved)}"
 
 
-def _how(kind: str, settings: Settings, carried: CarriedOver, zone: str) -> str:
+def _describe_automation(kind: str, settings: Settings, carried: CarriedOver, zone: str) -> str:
     if kind not in settings.fleet_auto:
         return f"after an approval, since FLEET_AUTO lacks {kind}"
     if kind == UPDATE and carried.guards:
@@ -92,7 +98,7 @@ def _listed(names: list[str]) -> str:
     return ", ".join(names[:NAMED_MAX]) + f" and {len(names) - NAMED_MAX} more" * (len(names) > NAMED_MAX)
 
 
-def _notifications(settings: Settings) -> Iterator[str]:
+def _notification_warnings(settings: Settings) -> Iterator[str]:
     try:
         targets = notify_targets(settings)
     except Misconfigured as error:  # `doctor` may run with other variables than the plane

@@ -95,7 +95,7 @@ class Metrics:
         self._registry.register(self)
 
     def text(self) -> bytes:
-        """The exposition, in CONTENT_TYPE."""
+        """Render all metrics in the exposition format of CONTENT_TYPE."""
         return generate_latest(self._registry)
 
     def collect(self) -> Iterable[Metric]:
@@ -110,14 +110,14 @@ class Metrics:
         for name, dependency in evidence.dependencies.items():
             healthy.add_metric([name], float(dependency.status is HealthStatus.HEALTHY))
         yield healthy
-        yield from self._of_controllers()
-        yield from self._of_services()
-        yield from self._of_store()
-        yield from self._of_scaling()
-        yield from self._of_messages()
-        yield from self._of_events()
+        yield from self._controller_metrics()
+        yield from self._service_metrics()
+        yield from self._store_metrics()
+        yield from self._scaling_metrics()
+        yield from self._message_metrics()
+        yield from self._event_metrics()
 
-    def _of_controllers(self) -> Iterable[Metric]:
+    def _controller_metrics(self) -> Iterable[Metric]:
         passes = CounterMetricFamily("fleetwarden_controller_passes", "Passes of a controller.", labels=["controller"])
         failures = CounterMetricFamily(
             "fleetwarden_controller_failures", "Passes that failed with an exception.", labels=["controller"]
@@ -139,7 +139,7 @@ class Metrics:
         owned = 0 if self._shards is None else self._shards.owned()
         yield GaugeMetricFamily("fleetwarden_shards_owned", "Shards of this plane; 0 without sharding.", value=owned)
 
-    def _of_services(self) -> Iterable[Metric]:
+    def _service_metrics(self) -> Iterable[Metric]:
         services = self._configuration.current().last_good_fleet.services
         seen = self._observations.last()
         states = Counter("unobserved" if name not in seen else seen[name].status.value for name in services)
@@ -160,7 +160,7 @@ class Metrics:
                     replicas.add_metric([name, label], number)
         yield replicas
 
-    def _of_store(self) -> Iterable[Metric]:
+    def _store_metrics(self) -> Iterable[Metric]:
         states = (OutboxState.PREPARED, OutboxState.RUNNING, OutboxState.RECOVERY_PENDING)
         try:
             waiting, open_ones, storms, (depth, lag) = self._store.read(
@@ -193,7 +193,7 @@ class Metrics:
         yield GaugeMetricFamily("fleetwarden_queue_depth", "Work items that are due.", value=depth)
         yield GaugeMetricFamily("fleetwarden_consumer_lag", "Work items that are queued or in progress.", value=lag)
 
-    def _of_scaling(self) -> Iterable[Metric]:
+    def _scaling_metrics(self) -> Iterable[Metric]:
         last = self._autoscaling.last
         now = GaugeMetricFamily(
             "fleetwarden_autoscaler_services", "Services by reason, at the last tick.", labels=["reason"]
@@ -218,7 +218,7 @@ class Metrics:
             refused.add_metric([source, code], number)
         yield refused
 
-    def _of_messages(self) -> Iterable[Metric]:
+    def _message_metrics(self) -> Iterable[Metric]:
         try:
             counts, now = self._messages.counts(), self._store.read(lambda tx: tx.now())
         except FleetError:
@@ -236,7 +236,7 @@ class Metrics:
         yield kept
         yield oldest
 
-    def _of_events(self) -> Iterable[Metric]:
+    def _event_metrics(self) -> Iterable[Metric]:
         accepted = CounterMetricFamily(
             "fleetwarden_events_accepted", "New events stored.", labels=["source", "severity"]
         )

@@ -19,14 +19,14 @@ _WITHOUT_A_SIGNAL = (Reason.SKIP_METRICS.code, Reason.BLOCKED_DOWN.code)
 
 
 def examine_services(fleet: FleetViews, caller: Caller) -> list[Finding]:
-    """A few findings of each check, however large the fleet is.  Raises Forbidden."""
+    """Report services that are unhealthy or cannot autoscale, at most a few per check. Raises Forbidden."""
     try:
         items = fleet.services(caller)["items"]
     except StoreUnavailable:
         return []  # the store check reports this
     by_check: dict[str, list[Finding]] = {}
     for item in items:
-        for finding in _of_service(item):
+        for finding in _check_service(item):
             by_check.setdefault(finding.check, []).append(finding)
     found = []
     for check, same in by_check.items():
@@ -36,7 +36,7 @@ def examine_services(fleet: FleetViews, caller: Caller) -> list[Finding]:
     return found
 
 
-def _of_service(item: core.Service) -> Iterator[Finding]:
+def _check_service(item: core.Service) -> Iterator[Finding]:
     name, scaling = item["name"], item["scaling"]
     if item["status"] in (ServiceStatus.DOWN, ServiceStatus.DEGRADED) and item["reason_code"] != "stopped":
         yield _warning("service", f"{name} is {item['status']}: {item['reason']}", f"fleetwarden explain {name}")

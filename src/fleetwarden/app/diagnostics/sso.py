@@ -52,16 +52,18 @@ def examine_issuers(clock: Clock, settings: Settings) -> list[Finding]:
     providers = Providers(clock, settings, SsoFile(settings, log_problems=False))
     for issuer in providers.issuers():
         issuer.maintain()
-    return _issuers(providers)
+    return _check_issuers(providers)
 
 
 def examine_running(tx: Tx, providers: Providers) -> list[Finding]:
     """Report a running plane's view of its issuers, and of the people who use them."""
     config = providers.file.current()
-    return _issuers(providers) + ([] if config.provider is None else _unlinked(tx, config) + _without_refresh(tx))
+    return _check_issuers(providers) + (
+        [] if config.provider is None else _check_unlinked_approvers(tx, config) + _check_refresh_tokens(tx)
+    )
 
 
-def _issuers(providers: Providers) -> list[Finding]:
+def _check_issuers(providers: Providers) -> list[Finding]:
     spec, found = providers.file.current().provider, []
     for issuer in providers.issuers():
         if problem := issuer.problem or issuer.transport.failure:
@@ -77,7 +79,7 @@ def _issuers(providers: Providers) -> list[Finding]:
     return found
 
 
-def _unlinked(tx: Tx, config: SsoDocument) -> list[Finding]:
+def _check_unlinked_approvers(tx: Tx, config: SsoDocument) -> list[Finding]:
     """Warn of approvers' tokens that no sign-in maps to, since their holders could vote twice."""
     linked = {fold(person) for person in (*config.by_login.values(), *config.by_subject.values(), "admin")}
     people = {
@@ -92,7 +94,7 @@ def _unlinked(tx: Tx, config: SsoDocument) -> list[Finding]:
     return [_finding("warning", message, f"list them under people in {SSO}, or revoke the tokens")] if unlinked else []
 
 
-def _without_refresh(tx: Tx) -> list[Finding]:
+def _check_refresh_tokens(tx: Tx) -> list[Finding]:
     if all(row.sign_in is None or row.sign_in.refresh_token for row in tx.console_sessions.active()):
         return []
     message = "the identity provider issued no refresh token, so sign-ins and their votes last under five minutes"

@@ -116,14 +116,14 @@ class GovernedAutoMerger:
         state, approval = str(proposed.get("state")), str(proposed.get("approval_id") or "")
         explanation = str(proposed.get("reason") or "")
         if state == "authorised" and action:
-            return self._flip(action, approval, target, params)
+            return self._claim_and_merge(action, approval, target, params)
         if state in _UNTOLD and (ended := self._ended(action)) is not None:
             return self._report(action, approval, *ended)
         return Promotion(
             state=_OF.get(state, MergeState.BLOCKED), reason=explanation, action_id=action, approval_id=approval
         )
 
-    def _flip(self, action: str, approval: str, target: str, params: Mapping[str, JsonValue]) -> Promotion:
+    def _claim_and_merge(self, action: str, approval: str, target: str, params: Mapping[str, JsonValue]) -> Promotion:
         try:
             claimed = self._actions.claim(action)
         except FleetError as error:  # the claim may have succeeded; the next call reads its state

@@ -73,14 +73,14 @@ class EventOperations:
         """
         source = self._source(delivery.name)
         if source is not None and source.hmac_files:
-            self._check(source, delivery)
+            self._check_signature(source, delivery)
             sender = f"source {source.name}"
         else:
             authenticated = caller()
             require(authenticated, Role.INGEST)
             sender = f"token {authenticated.token} {delivery.name}"
         try:
-            events = self._read(source, delivery)
+            events = self._parse_delivery(source, delivery)
         except FleetError as error:
             self.admission.refused[error.code] += 1
             raise
@@ -99,7 +99,7 @@ class EventOperations:
     def _source(self, name: str) -> EventSource | None:
         return self._document().sources.get(name.lower()) if name else None
 
-    def _check(self, source: EventSource, delivery: Delivery) -> None:
+    def _check_signature(self, source: EventSource, delivery: Delivery) -> None:
         now = to_wall(self._clock.now())
         problem = signature_problem(source, self._folder, delivery.headers, delivery.body, now)
         if problem is not None:
@@ -109,7 +109,7 @@ class EventOperations:
                 hint=f"sign it with a key of {source.name} (events.yml) into {source.signature_header}",
             )
 
-    def _read(self, source: EventSource | None, delivery: Delivery) -> list[FleetEvent]:
+    def _parse_delivery(self, source: EventSource | None, delivery: Delivery) -> list[FleetEvent]:
         if source is None:
             events = read_events(
                 delivery.body,

@@ -40,7 +40,7 @@ def register_playbook(
     (or None) and the steps so far. It must be pure, because it is called again after a crash. `services` holds name
     globs; empty matches all. The first registered match wins, ahead of `playbooks.yml`. Raises Misconfigured.
     """
-    entry, written = _entry(name, on, playbook, services, where="registered")
+    entry, written = _validated_entry(name, on, playbook, services, where="registered")
     with _lock:
         if any(existing.name == name for existing in _entries):
             raise Misconfigured(f"a playbook {name} is already registered", hint="choose another name")
@@ -61,7 +61,7 @@ class PlaybookPlugin:
     services: Sequence[str] = ()
 
 
-def _entry(
+def _validated_entry(
     name: str, on: str | Sequence[str], playbook: Playbook | Sequence[PlaybookStep], services: Sequence[str], where: str
 ) -> tuple[PlaybookEntry, Playbook | None]:
     keys = (on,) if isinstance(on, str) else tuple(on)
@@ -102,7 +102,7 @@ def with_installed(chosen: Sequence[str]) -> tuple[tuple[PlaybookEntry, ...], Ma
                 f"FLEET_PLAYBOOKS names {name}, and a playbook {name} already exists", hint="name each of them once"
             )
         plugin = discovery.load(discovery.PLAYBOOKS, name)
-        entry, function = _entry(name, plugin.on, plugin.playbook, plugin.services, where="installed")
+        entry, function = _validated_entry(name, plugin.on, plugin.playbook, plugin.services, where="installed")
         entries.append(entry)
         if function is not None:
             written[name] = function

@@ -36,7 +36,7 @@ class EventIntake(Component):
         self.admission = IngestQueue(
             parts.store,
             self._placed,
-            self._taken,
+            self._on_events_stored,
             waiting_max=settings.fleet_events_waiting_max,
         )
         self.operations = EventOperations(
@@ -77,7 +77,7 @@ class EventIntake(Component):
         # Alertmanager reports an alert as resolved once Prometheus has stopped renewing it.
         return [each.as_unheard() if each.resolved and each.source == alertmanager.SOURCE else each for each in placed]
 
-    def _taken(self, tx: Tx, receipts: Sequence[Receipt]) -> None:
+    def _on_events_stored(self, tx: Tx, receipts: Sequence[Receipt]) -> None:
         """After the commit, wake the worker and trigger a check of the services reported down."""
         if not receipts:
             return

@@ -38,7 +38,10 @@ class CircuitBreakerOperations:
         self._fleet = fleet
 
     def status(self, caller: Caller) -> dict[str, JsonValue]:
-        """`{open: [{scope, since, sick, total, threshold, names, calm_since}], cleared_at}`."""
+        """Return the open storm circuit breakers.
+
+        The form is `{open: [{scope, since, sick, total, threshold, names, calm_since}], cleared_at}`.
+        """
         require(caller, Role.VIEWER)
         return storm_view(self._store.read(known_storms))
 

@@ -69,10 +69,10 @@ class Explainer:
             "reason": item["reason"],
             "proposed": None,
             "limits": [],
-            "rules": self._rules(request or (None if last is None else last.request), ruling),
+            "rules": self._matching_rules(request or (None if last is None else last.request), ruling),
             "block": block,
             "would_change_if": [] if block is None else [block["remedy"]],
-            "evidence": _evidence(seen, last),
+            "evidence": _evidence_items(seen, last),
             "decision": self._decision_with_rule(last),
             "signals": _signals(item),
             "autoscale": _line(service),
@@ -84,14 +84,18 @@ class Explainer:
             "overrides": item["overrides"],
             "foreign": item["foreign"],
             "concerns": self._store.read(lambda tx: further_concerns(tx, name)),
-            "notes": [*item["notes"], *filter(None, [item.get("scaling_warning")]), *_of_updates(service, update)],
+            "notes": [
+                *item["notes"],
+                *filter(None, [item.get("scaling_warning")]),
+                *_update_obstacles(service, update),
+            ],
         }
         if request is None or ruling is None:
             return _without_ruling(explanation, item, service, converge(service, seen), observed_only=bool(off))
         decision = self._store.read(lambda tx: tx.decisions.latest(request.kind, name, Source.RECONCILER))
         return {
             **explanation,
-            "evidence": _evidence(seen, decision or last),
+            "evidence": _evidence_items(seen, decision or last),
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
             "proposed": {
@@ -120,7 +124,7 @@ class Explainer:
             raise NotFound(f"no service {name!r} in the registry")
         return service
 
-    def _rules(self, request: ActionRequest | None, ruling: Ruling | None) -> list[JsonValue]:
+    def _matching_rules(self, request: ActionRequest | None, ruling: Ruling | None) -> list[JsonValue]:
         """The rules in force that match the request or a kind that it implies, and why each wins or loses."""
         if request is None:
             return []
@@ -154,8 +158,11 @@ class Explainer:
         return {**_decision(decision), "rule_text": self._store.read(lambda tx: rule_text(tx, decision))}
 
 
-def _of_updates(service: Service, update: Update | None) -> list[str]:
-    """Its invalid labels, or why it does not take a new image. An approval or a rollout is shown by itself."""
+def _update_obstacles(service: Service, update: Update | None) -> list[str]:
+    """Return lines on the service's invalid labels, or on why it does not take a new image.
+
+    An approval or a rollout is shown separately.
+    """
     if update is None or update.approval or update.state in (UpdateState.CURRENT, UpdateState.UPDATING):
         effect = " gets no updates" * bool(service.unfollowed)
         return [f"{service.name}{effect}: {problem}" for problem in service.invalid_labels]
@@ -194,7 +201,7 @@ def _without_ruling(
     }
 
 
-def _evidence(seen: ObservedService | None, last: ActionDecision | None) -> list[JsonValue]:
+def _evidence_items(seen: ObservedService | None, last: ActionDecision | None) -> list[JsonValue]:
     evidence: list[JsonValue] = []
     if seen is not None:
         evidence.append(

@@ -23,7 +23,11 @@ from fleetwarden.ports.stores import Store, Tx
 
 
 class HandoverOperations:
-    """`acting`: the substrates that this plane may change.  `autoscaling`: its autoscaler and reconciler are on."""
+    """Hands a service's replica count over between fleetwarden and an external autoscaler.
+
+    `acting` lists the substrates that this plane may change. `autoscaling` says whether its autoscaler and reconciler
+    are on.
+    """
 
     def __init__(
         self,
@@ -43,14 +47,17 @@ class HandoverOperations:
         self._autoscaling = autoscaling
 
     def hand_over(self, caller: Caller, name: str, *, to: str, reason: str) -> Item:
-        """Raises Forbidden, NotFound, Misconfigured, Refused, TargetBusy or Retryable."""
+        """Hand a service's replica count over to the controller mode `to`.
+
+        Raises Forbidden, NotFound, Misconfigured, Refused, TargetBusy or Retryable.
+        """
         files = self._configuration.current()
         declared = files.last_good_fleet.services.get(name)
         require(caller, Role.OPERATOR, None if declared is None else declared.group)
         if declared is None:
             raise NotFound(f"no service {name!r} in the registry", hint="fleetwarden status lists them")
         commands = CommandGate(self._store, self._configuration)
-        for command in self._store.read(lambda tx: _effects(tx, declared)):
+        for command in self._store.read(lambda tx: _commands_to_authorise(tx, declared)):
             commands.require(caller, command)
         if (mode := controller_mode(to)) is None:
             raise Misconfigured(f"invalid mode: {to!r}; expected native, external_hpa or external_keda")
@@ -97,8 +104,11 @@ class HandoverOperations:
             raise Refused(f"{prefix}: nothing would scale it", code="no_writer", hint=hint)
 
 
-def _effects(tx: Tx, declared: Service) -> list[Command]:
-    """The new writer may move the count either way, and an overridden state returns to the declared one."""
+def _commands_to_authorise(tx: Tx, declared: Service) -> list[Command]:
+    """Return the commands that policy must allow for a handover.
+
+    The new writer may move the count either way, and an overridden state returns to the declared state.
+    """
     name = declared.name
     effects = handover_commands(name)
     if any(each.state not in (None, declared.desired) for each in tx.service_overrides.active([name])):

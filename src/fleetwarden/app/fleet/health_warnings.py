@@ -9,17 +9,19 @@ _DEFAULT_CONSEQUENCE = ", so nothing is proposed"
 
 
 def health_warnings(evidence: FleetHealthEvidence, consequences: Mapping[str, str]) -> list[str]:
-    """One line for each unhealthy dependency. `consequences` has those that do not stop the reconciler.
+    """Return one warning for each unhealthy dependency.
 
-    The reconciler's passes check the others. If these checks are only old, the pass is slow and no dependency has
-    failed, so they share one line.
+    `consequences` names the dependencies that do not stop the reconciler; its passes check the others. If these checks
+    are only old, the pass is slow and no dependency has failed, so they share one line.
     """
     unhealthy = {
         name: dependency
         for name, dependency in evidence.dependencies.items()
         if dependency.status is not HealthStatus.HEALTHY and not name.startswith("controller:")
     }
-    overdue = {name: each for name, each in unhealthy.items() if name not in consequences and _is_only_old(name, each)}
+    overdue = {
+        name: each for name, each in unhealthy.items() if name not in consequences and _is_only_stale(name, each)
+    }
     warnings = [
         f"{name} is {dependency.status.value}{consequences.get(name, _DEFAULT_CONSEQUENCE)}: "
         f"{'; '.join(dependency.diagnostics) or 'no evidence'}"
@@ -35,6 +37,9 @@ def health_warnings(evidence: FleetHealthEvidence, consequences: Mapping[str, st
     return warnings
 
 
-def _is_only_old(name: str, dependency: DependencyEvidence) -> bool:
-    """An injected envelope comes from no pass."""
+def _is_only_stale(name: str, dependency: DependencyEvidence) -> bool:
+    """Whether a dependency is unhealthy only because its last check is old.
+
+    An injected envelope never counts, because no pass produces it.
+    """
     return dependency.error_class == "stale" and name != "injected"

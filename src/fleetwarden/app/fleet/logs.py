@@ -35,10 +35,11 @@ _NO_TIMES = "the time filter does not apply, since its lines begin with no ISO 8
 
 
 class Line(NamedTuple):
-    """`at` is the platform's time or "". `cut` counts the characters that are left out at the end of `text`.
+    """One masked log line.
 
-    `coloured` is the text with the program's colour codes, or "" if it has none or anything in the line was masked.
-    `position` identifies the line in a later read. It is "" if the line is unfinished, or its log has no positions.
+    `at` is the platform's time or "". `cut` counts the characters that are left out at the end of `text`. `coloured` is
+    the text with the program's colour codes, or "" if it has none or anything in the line was masked. `position`
+    identifies the line in a later read. It is "" if the line is unfinished, or its log has no positions.
     """
 
     at: str
@@ -91,7 +92,7 @@ class ReplicaLogs:
         """
         if contains or since is not None:
             logs = list(islice(self.read(caller, name, LINES_MAX, contains=contains, since=since), INSTANCES_MAX + 1))
-            instances = [_instance(each) for each in logs[:INSTANCES_MAX]]
+            instances = [_serialise_replica_log(each) for each in logs[:INSTANCES_MAX]]
             problems = [f"replica {each.replica.id}: {problem}" for each in logs for problem in each.problems]
             problems += [f"only the first {INSTANCES_MAX} replicas are searched"] * (len(logs) > INSTANCES_MAX)
         else:
@@ -199,7 +200,7 @@ def _shown(service: Service, log: RawLog, query: LogQuery, contains: str, lines_
     lines: list[Line] = []
     while places and len(lines) <= lines_max:  # masking can remove a match, so one batch may not be enough
         places, batch = places[: -lines_max - 1], places[-lines_max - 1 :]
-        masked = _masked(service, log, batch, problems)
+        masked = _mask_lines(service, log, batch, problems)
         lines[:0] = [line for line in masked if wanted in line.text.casefold()]
     if contains and (long := sum(len(line) > LONG_LINE_MAX for line in log.lines[start:])):
         problems.append(f"{long:,} of its lines are searched only in their first {LONG_LINE_MAX:,} characters")
@@ -207,7 +208,7 @@ def _shown(service: Service, log: RawLog, query: LogQuery, contains: str, lines_
     return ReplicaLog(log.replica, lines[-lines_max:], has_earlier, list(dict.fromkeys(problems)))
 
 
-def _masked(service: Service, log: RawLog, places: Sequence[int], problems: list[str]) -> list[Line]:
+def _mask_lines(service: Service, log: RawLog, places: Sequence[int], problems: list[str]) -> list[Line]:
     secrets = log.secrets([log.lines[place] for place in places])
     variables = {**({} if service.spec is None else service.spec.env), **log.env, **(secrets or {})}
     texts: Sequence[str] = list(redact_output(log.lines, variables, places, LONG_LINE_MAX))[::-1]
@@ -224,8 +225,8 @@ def _masked(service: Service, log: RawLog, places: Sequence[int], problems: list
     return lines
 
 
-def _instance(log: ReplicaLog) -> Item:
-    """A replica in the form of the API, within the limits of captured evidence."""
+def _serialise_replica_log(log: ReplicaLog) -> Item:
+    """Serialise a replica's log for the API, within the limits of captured evidence."""
     lines, cut = redacted_tail([line.text for line in log.lines], {}, LINES_MAX, BYTES_MAX)
     facts = {name: getattr(log.replica, name) for name in ("id", "status", "pid", "version", "started_at")}
     return facts | {

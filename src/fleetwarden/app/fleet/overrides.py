@@ -105,8 +105,9 @@ class OverrideOperations:
     ) -> responses.ServiceOverride:
         """Override a service's count or state, replacing any earlier override.
 
-        It lasts for `for_s` seconds (1 s to 366 d) or until cleared. Raises Forbidden, NotFound, Misconfigured (empty,
-        out of range, no reason) or Refused (no possible effect, or another controller owns the count).
+        The override lasts for `for_s` seconds (1 s to 366 d) or until cleared. Raises Forbidden, NotFound,
+        Misconfigured (empty, out of range, no reason) or Refused (no possible effect, or another controller owns the
+        count).
         """
         self._require(caller, name)
         service = self._service(name)
@@ -144,12 +145,14 @@ class OverrideOperations:
         def effects(tx: Tx) -> Iterator[Command]:
             yield from override_commands(name, Pin.SET, self._count(tx, service), replicas, wanted)
             expires = for_s is not None  # the override that it replaces does not come back then
-            yield from self._unpinned(tx, name, count=expires or replicas is None, state=expires or wanted is None)
+            yield from self._commands_for_clearing(
+                tx, name, count=expires or replicas is None, state=expires or wanted is None
+            )
 
         return self._commands.run("put_service_override", caller, effects, run)
 
-    def _unpinned(self, tx: Tx, name: str, *, count: bool = True, state: bool = True) -> Iterator[Command]:
-        """The effects of returning these fields of the active override to their declared values."""
+    def _commands_for_clearing(self, tx: Tx, name: str, *, count: bool = True, state: bool = True) -> Iterator[Command]:
+        """Yield the commands that return these fields of the active override to their declared values."""
         declared = self._commands.services().get(name)
         override = next(iter(tx.service_overrides.active([name])), None)
         if declared is None or override is None:
@@ -166,7 +169,11 @@ class OverrideOperations:
         return effective.replicas
 
     def _refuse_over_quota(self, tx: Tx, service: Service, replicas: int | None) -> None:
-        """A count that the contract always denies would only stop the autoscaler, and leave the count where it is."""
+        """Raise Refused if the override would raise the count above the service's quota.
+
+        The contract always denies such a count, so the override would only stop the autoscaler and leave the count
+        where it is.
+        """
         unit = self._configuration.current().last_good_fleet.catalogue.units.get(service.name)
         if replicas is None or unit is None or service.scaling is None or replicas <= unit.quota.max_units:
             return
@@ -201,21 +208,23 @@ class OverrideOperations:
             )
             return override_view(ended)
 
-        return self._commands.run("clear_service_override", caller, lambda tx: self._unpinned(tx, name), run)
+        return self._commands.run(
+            "clear_service_override", caller, lambda tx: self._commands_for_clearing(tx, name), run
+        )
 
     def adopt(self, caller: Caller, name: str, *, reason: str) -> responses.ForeignAnswer:
         """Adopt drift as desired state, until `reassert` or an override of the same field.
 
         Raises Forbidden, or NotFound if the service has no held drift.
         """
-        return self._answer(caller, name, ForeignState.ADOPTED, reason)
+        return self._resolve_drift(caller, name, ForeignState.ADOPTED, reason)
 
     def reassert(self, caller: Caller, name: str, *, reason: str) -> responses.ForeignAnswer:
         """Discard held and adopted drift, so that it is reverted. Raises like `adopt`.
 
         The reconciler starts no service without a declared count, so that start is proposed as the caller's.
         """
-        answer = self._answer(caller, name, ForeignState.REASSERTED, reason)
+        answer = self._resolve_drift(caller, name, ForeignState.REASSERTED, reason)
         files, seen = self._configuration.current(), self._observed(name)
         service = self._store.read(lambda tx: effective_configuration(tx, files, [name])).fleet.services.get(name)
         stopped = service and seen and is_stopped_by_hand(service, seen) and service.state_origin is None
@@ -232,7 +241,7 @@ class OverrideOperations:
             result = f"Its start waits for approval {start['approval_id']}"
         return {**answer, "message": f"{answer['message']}. {result}"}
 
-    def _answer(self, caller: Caller, name: str, to: ForeignState, reason: str) -> responses.ForeignAnswer:
+    def _resolve_drift(self, caller: Caller, name: str, to: ForeignState, reason: str) -> responses.ForeignAnswer:
         self._require(caller, name)
         _refuse_long(reason)
         ends = (ForeignState.HELD,) if to is ForeignState.ADOPTED else (ForeignState.HELD, ForeignState.ADOPTED)

@@ -43,7 +43,7 @@ class PlanOperations:
         plan = self._reconciler.plan()
         proposed = {admission.request.target for admission in plan.answers}
         deferred = {name: status for name, status in plan.statuses.items() if status.kind and name not in proposed}
-        steps = [_step(admission) for admission in plan.answers]
+        steps = [_step_view(admission) for admission in plan.answers]
         steps += [
             {
                 "service": name,
@@ -62,7 +62,7 @@ class PlanOperations:
         return {
             "at": rfc3339(plan.at),
             "reconciler": "on" if self._on else "off",
-            "note": self._note(plan),
+            "note": self._plan_caveat(plan),
             "steps": steps,
             "grants": [
                 {"approval_id": approval.job_id, "service": approval.request.target, "kind": approval.request.kind}
@@ -79,7 +79,7 @@ class PlanOperations:
             },
         }
 
-    def _note(self, plan: Plan) -> str:
+    def _plan_caveat(self, plan: Plan) -> str:
         if plan.error:
             return f"the registry cannot be read, so nothing would happen: {plan.error}"
         if plan.paused:
@@ -87,7 +87,7 @@ class PlanOperations:
         return "" if self._on else "the reconciler is off: this shows what a pass would do"
 
 
-def _step(admission: Admission) -> responses.Step:
+def _step_view(admission: Admission) -> responses.Step:
     request = admission.request
     return {
         "service": request.target,

@@ -13,7 +13,7 @@ RELEASES_MAX: Final = 100
 
 
 def recent_releases(tx: Tx, services: Container[str]) -> list[RecentRelease]:
-    """Newest first. What was only found running is no release."""
+    """Return the services' recent releases, newest first. A version only found running is left out."""
     since = tx.now() - RECENT
     found = [
         (name, release)

@@ -23,22 +23,27 @@ SettingsReader = Callable[[Collection[Revision]], Mapping[Revision, RevisionSett
 def release_entries(
     releases: Sequence[Release], ran: Sequence[RanVersion], read_settings: SettingsReader
 ) -> list[ReleaseEntry]:
-    """The arguments and the result are newest first."""
+    """Serialise releases, each with its changes from the previous release. All lists are newest first."""
     releases = [*releases[:-1], *(as_started(first, ran) for first in releases[-1:])]
     settings = read_settings({each.revision for each in releases[: COMPARED_MAX + 1]}) if releases[1:] else {}
     earlier: list[Release | None] = [*releases[1:], None]
-    return [_entry(release, before, settings) for release, before in zip(releases, earlier, strict=False)]
+    return [_release_entry(release, before, settings) for release, before in zip(releases, earlier, strict=False)]
 
 
 def as_started(first: Release, ran: Sequence[RanVersion]) -> Release:
-    """The plane's first start of a service is recorded as found, and only later. Give it that start's time and id."""
+    """Give a service's first release the time and id of the start that created it.
+
+    The plane's first start of a service is recorded as found, and only later.
+    """
     start = next((each for each in ran[-1:] if each.kind == Kind.START), None)
     if first.origin is not Origin.FOUND or start is None or start.version != first.revision.version:
         return first
     return replace(first, at=start.at, action_seq=start.action_seq, origin=Origin.DEPLOY)
 
 
-def _entry(release: Release, before: Release | None, settings: Mapping[Revision, RevisionSettings]) -> ReleaseEntry:
+def _release_entry(
+    release: Release, before: Release | None, settings: Mapping[Revision, RevisionSettings]
+) -> ReleaseEntry:
     return {
         "at": rfc3339(release.at),
         "version": release.revision.version,
@@ -49,11 +54,11 @@ def _entry(release: Release, before: Release | None, settings: Mapping[Revision,
         "phase": release.phase,
         "runs": release.runs,
         "problem": None if release.failure is None else in_full(release.failure.reason),
-        "changes": None if before is None else _changes(before.revision, release.revision, settings),
+        "changes": None if before is None else _setting_changes(before.revision, release.revision, settings),
     }
 
 
-def _changes(
+def _setting_changes(
     before: Revision, after: Revision, settings: Mapping[Revision, RevisionSettings]
 ) -> list[SettingChange] | None:
     if before not in settings or after not in settings:

@@ -33,7 +33,10 @@ RESTARTS_MAX = 500
 
 
 class ReplicaFigures(NamedTuple):
-    """`restarts` are the plane's in the last day, plus the platform's own. None means not measured."""
+    """A replica's CPU, memory and restart count. None means not measured.
+
+    `restarts` are the plane's in the last day, plus the platform's own.
+    """
 
     cpu_percent: float | None
     ram_bytes: float | None
@@ -49,7 +52,7 @@ class _Reading:
 
 
 class Replicas:
-    """`sources` are the substrates that measure usage, by name."""
+    """Measures replicas on demand. `sources` are the substrates that measure usage, by name."""
 
     def __init__(
         self,
@@ -69,7 +72,10 @@ class Replicas:
         self._threads: list[Thread] = []
 
     def of(self, caller: Caller, name: str) -> tuple[dict[str, ReplicaFigures], str]:
-        """The figures by replica id, and why usage is missing or "". Raises Forbidden or StoreUnavailable."""
+        """Return a service's figures by replica id, and why usage is missing or "".
+
+        Raises Forbidden or StoreUnavailable.
+        """
         require(caller, Role.VIEWER)
         now = self._clock.now()
         service, seen = self._configuration.current().last_good_fleet.services.get(name), self._fleet.seen(name, now)
@@ -110,7 +116,7 @@ class Replicas:
                 if is_due and not reading.busy and service.substrate in self._sources:
                     reading.busy = True
                     due[service.substrate].append(service)
-            started = [Thread(target=self._read, args=(batch, readings), daemon=True) for batch in due.values()]
+            started = [Thread(target=self._measure_into, args=(batch, readings), daemon=True) for batch in due.values()]
             for thread in started:
                 thread.start()
             self._threads += started
@@ -123,7 +129,7 @@ class Replicas:
             for each in services
         }
 
-    def _read(self, services: Sequence[Service], readings: Mapping[str, _Reading]) -> None:
+    def _measure_into(self, services: Sequence[Service], readings: Mapping[str, _Reading]) -> None:
         source = self._sources[services[0].substrate]
         try:
             found = source.replica_usage(services) if isinstance(source, ReplicaUsageSource) else source.usage(services)

@@ -90,9 +90,9 @@ class FleetShutdown:
         require(caller, Role.ADMIN)
         self._pause()
         requests, unsupported, refused = [], [], {}
-        running = self._running(self._services(), acting)
+        running = self._running_services(self._services(), acting)
         for service, seen in running:
-            request = caller.attribute(self._request(service, seen, acting, by=caller.person, reason=reason))
+            request = caller.attribute(self._stop_request(service, seen, acting, by=caller.person, reason=reason))
             if service.substrate not in self._stoppable:
                 unsupported.append(service.name)
             elif why := self._refusal(request, service):
@@ -101,7 +101,7 @@ class FleetShutdown:
                 requests.append(request)
         stopping = {request.target for request in requests}
         needed = {name for service, _ in running if service.name in stopping for name in service.depends_on}
-        admissions = self._gate.admit(self._due(requests, needed), fence=None)
+        admissions = self._gate.admit(self._stops_to_submit(requests, needed), fence=None)
         blocked = [admission.request.target for admission in admissions if _is_blocked(admission)]
         if needed.issuperset(blocked):  # their turn has not come, and the stops before them proceed
             blocked = []
@@ -111,7 +111,7 @@ class FleetShutdown:
             "running": sorted(stopping),
             "unsupported": sorted(unsupported),
             "refused": refused,
-            "asked": [self._view(caller, admission) for admission in admissions],
+            "asked": [self._admission_view(caller, admission) for admission in admissions],
             "blocked": blocked,
         }
 
@@ -123,8 +123,8 @@ class FleetShutdown:
             if _is_granted_stop(approval):
                 services = self._services()
                 dependants = [service for service in services if item.target in service.depends_on]
-                for service, seen in self._running(dependants, self._acting):
-                    stop = self._request(service, seen, self._acting, by=approval.request.requested_by, reason="")
+                for service, seen in self._running_services(dependants, self._acting):
+                    stop = self._stop_request(service, seen, self._acting, by=approval.request.requested_by, reason="")
                     if service.substrate in self._stoppable and not self._refusal(stop, service):
                         return Step.later(TURN_POLL_S, f"waits until {service.name}, which depends on it, has stopped")
                 if any(service.name == item.target for service in services):
@@ -150,14 +150,16 @@ class FleetShutdown:
         services = effective.last_good_fleet.services.values()
         return [service for service in services if service.spec is not None and self._here(service)]
 
-    def _running(self, services: Sequence[Service], acting: frozenset[str]) -> list[tuple[Service, ObservedService]]:
+    def _running_services(
+        self, services: Sequence[Service], acting: frozenset[str]
+    ) -> list[tuple[Service, ObservedService]]:
         live = [service for service in services if service.mode is Mode.LIVE and service.substrate in acting]
         seen = self._observations.observe(live).seen if live else {}
         return [
             (service, seen[service.name]) for service in live if service.name in seen and seen[service.name].existing
         ]
 
-    def _request(
+    def _stop_request(
         self, service: Service, seen: ObservedService, acting: frozenset[str], *, by: str, reason: str
     ) -> ActionRequest:
         stop = PlannedAction(kind=Kind.STOP, params={}, direction="down", reason=reason)
@@ -165,10 +167,11 @@ class FleetShutdown:
         request = request_for(stop, service, seen, key=key, source=Source.OPERATOR, by=by, acting=acting)
         return msgspec.structs.replace(request, reason=reason)
 
-    def _due(self, requests: Sequence[ActionRequest], needed: Collection[str]) -> list[ActionRequest]:
-        """The stops that no running dependant holds up, then those of the others that would not start yet.
+    def _stops_to_submit(self, requests: Sequence[ActionRequest], needed: Collection[str]) -> list[ActionRequest]:
+        """Return the stop requests to submit to the gate in this poll.
 
-        A denial among the others is recorded only if the shutdown ends here, because each poll would repeat it.
+        First come the stops that no running dependant blocks, then the other stops if they would not start yet. A
+        denial among those is recorded only if the shutdown ends here, because each poll would repeat it.
         """
         first = [request for request in requests if request.target not in needed]
         later = [request for request in requests if request.target in needed]
@@ -185,7 +188,7 @@ class FleetShutdown:
             later = kept
         return [*first, *later]
 
-    def _view(self, caller: Caller, admission: Admission) -> dict[str, JsonValue]:
+    def _admission_view(self, caller: Caller, admission: Admission) -> dict[str, JsonValue]:
         approval, refusal = admission.approval, None
         if approval is not None:
             allowed = self._configuration.current().policy.options.allow_self_approval

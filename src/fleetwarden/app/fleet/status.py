@@ -259,7 +259,7 @@ class FleetViews:
         return self._index().groups
 
     def hosts(self, caller: Caller) -> Sequence[str]:
-        """The names of the hosts that have services, sorted. There are none to tell apart if all are on one host."""
+        """Return the sorted names of the hosts that have services, or () if all are on one host."""
         require(caller, Role.VIEWER)
         hosts = self._index().hosts
         return hosts if len(hosts) > 1 else ()
@@ -309,7 +309,7 @@ class FleetViews:
         decision, execution = rows.decisions.get(service.name), rows.executions.get(service.name)
         reconcile_status = self._reconcile_status(service, seen)
         opened, approvals = rows.open.get(service.name), rows.waiting.get(service.name, [])
-        waiting = _foremost(approvals, reconcile_status)
+        waiting = _approval_to_show(approvals, reconcile_status)
         symptoms = rows.symptoms.get(service.name, NO_SYMPTOMS)
         availability = judge(service, seen, symptoms)
         reason = _reason(reconcile_status, self.facts.reconciler_on)
@@ -337,7 +337,7 @@ class FleetViews:
             "instances": [] if seen is None else [serializers.instance(instance) for instance in seen.instances],
             "last_decision": None if decision is None else serializers.decision(decision),
             "last_action": None if execution is None else serializers.execution(execution),
-            "last_counts": _counts(decision, execution),
+            "last_counts": _last_scale_counts(decision, execution),
             "open_action": None if opened is None else serializers.record(opened),
             "approval": None if waiting is None else serializers.approval(waiting),
             "reason": reason,
@@ -402,25 +402,28 @@ class FleetViews:
     def seen(self, name: str, now: Micros) -> ObservedService | None:
         """Return the service's last observation, unless it is stale."""
         last = self._observations.last_of(name)
-        return None if last is None or now - last.observed_at > self._age_max else last
+        return None if last is None or now - last.observed_at > self._observation_age_max else last
 
     @property
-    def _age_max(self) -> Micros:
-        """The age up to which an observation is shown. That of another host has aged there before it is read here."""
+    def _observation_age_max(self) -> Micros:
+        """The age up to which an observation is shown.
+
+        Another host's observation has aged there before it is read here.
+        """
         hops = 2 if HOST_OBSERVER in self._ticks else 1
         return int(hops * self.facts.evidence_age_s * SECOND)
 
     def status(self, caller: Caller) -> core.Status:
-        """The first line of `status`, its warnings, all services and their recent releases."""
+        """Return the fleet's status: its summary, warnings, all services and their recent releases."""
         require(caller, Role.VIEWER)
-        status = self._status(None)
+        status = self._build_status(None)
         names = {each["name"] for each in status["services"]}
         return {**status, "recent_releases": self._store.read(lambda tx: recent_releases(tx, names))}
 
     def plane_status(self, caller: Caller) -> core.Status:
-        """`status` for no service, at a cost that does not grow with the fleet."""
+        """Return `status` without any service, at a cost that does not grow with the fleet."""
         require(caller, Role.VIEWER)
-        return self._status(())
+        return self._build_status(())
 
     def overview(
         self,
@@ -434,10 +437,10 @@ class FleetViews:
         offset: int = 0,
         limit: int = 50,
     ) -> core.Overview:
-        """`status` with one page of services.  `matching` counts those that pass the filters.
+        """Return `status` with one page of services. `matching` counts the services that pass the filters.
 
-        Without a `sort` they are grouped by application, and what needs a person comes first. It is one of `SORTS`,
-        with `-` before it for descending order. Raises Misconfigured for another.
+        Without a `sort`, services are grouped by application, and those that need a person come first. `sort` is one of
+        `SORTS`, with `-` before it for descending order. Raises Misconfigured for any other value.
         """
         require(caller, Role.VIEWER)
         if (column := sort.removeprefix("-")) not in ("", *SORTS):
@@ -446,7 +449,7 @@ class FleetViews:
         now, overrides = self._store.read(lambda tx: (tx.now(), tx.service_overrides.active()))
         desired = {override.service: override.state for override in overrides}
         symptoms = self._store.read(lambda tx: self._symptoms(tx, list(services)))
-        oldest, last = now - self._age_max, self._observations.last()
+        oldest, last = now - self._observation_age_max, self._observations.last()
         by_state: dict[str, list[str]] = {name: [] for name in STATES}
         for name in self._index(services).names:
             seen = last.get(name)
@@ -460,7 +463,7 @@ class FleetViews:
             elif name in symptoms:
                 by_state[shown_status(seen.status, judge(services[name], seen, symptoms[name]))].append(name)
             else:
-                by_state[_counted_as(seen)].append(name)
+                by_state[_overview_state(seen)].append(name)
         names = [*chain(*(members for key, members in by_state.items() if state in ("", key)))]
         if words := search.casefold().split():
             texts = self._index(services).texts
@@ -479,7 +482,7 @@ class FleetViews:
         if sort.startswith("-"):
             names.reverse()
         return {
-            **self._status(names[offset : offset + limit]),
+            **self._build_status(names[offset : offset + limit]),
             "services_total": len(services),
             "services_by_status": {key: len(members) for key, members in by_state.items()},
             "matching": len(names),
@@ -491,7 +494,7 @@ class FleetViews:
             index = self._indexed = _Index(services)
         return index
 
-    def _status(self, names: Sequence[str] | None) -> core.Status:
+    def _build_status(self, names: Sequence[str] | None) -> core.Status:
         services, rows = self._rows(names)
         items = [self._service(service, rows) for service in services.values()]
         health, shards, stale = self._health(), self._shards, self._stale()
@@ -514,17 +517,17 @@ class FleetViews:
             "approvals_waiting": rows.pending,
             "outcome_unknown": sum(1 for record in rows.open.values() if record.state is OutboxState.RECOVERY_PENDING),
             "health": HealthStatus.UNAVAILABLE if stale else health.status,
-            "policy": self._policy(),
+            "policy": self._policy_summary(),
             "warnings": [*storm_warnings(rows.storms), *self.warnings(health)],
             "concerns": rows.concerns,
-            "controllers": {name: self._tick(state) for name, state in self._ticks.items()},
+            "controllers": {name: self._tick_view(state) for name, state in self._ticks.items()},
             "shards": None if shards is None else {"count": shards.count, "planes": shards.placement()},
             "config_dir": self.facts.config_dir,
             "data_dir": self.facts.data_dir,
             "services": items,
         }
 
-    def _tick(self, state: TickState) -> dict[str, JsonValue]:
+    def _tick_view(self, state: TickState) -> dict[str, JsonValue]:
         ended = None if state.last_ended is None else round(self._clock.monotonic() - state.last_ended, 3)
         return {
             "leads": state.leader,
@@ -541,7 +544,7 @@ class FleetViews:
             return None
         return round(self._clock.monotonic() - state.last_ended, 3)
 
-    def _policy(self) -> core.PolicyInShort:
+    def _policy_summary(self) -> core.PolicyInShort:
         policy = self._configuration.current().policy
         return {
             "source": policy.source,
@@ -626,8 +629,11 @@ class FleetViews:
         return msgspec.structs.replace(evidence, status=status, dependencies={**evidence.dependencies, LOGS: logs})
 
 
-def _counted_as(seen: ObservedService) -> str:
-    """A service without a ready replica is not counted as up: it is still starting, or scaled to zero."""
+def _overview_state(seen: ObservedService) -> str:
+    """Return the state under which the overview counts a service.
+
+    A service without a ready replica is not counted as up: it is still starting, or scaled to zero.
+    """
     if seen.status is ServiceStatus.UP and not seen.ready:
         return "degraded" if seen.total else "stopped"
     return seen.status
@@ -660,16 +666,16 @@ def _by_application(names: list[str], applications: Mapping[str, str], first: Co
     return [name for name in alone if name in first] + together + [name for name in alone if name not in first]
 
 
-def _counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:
-    """From and to how many replicas the last action scaled, while its decision is the newest."""
+def _last_scale_counts(decision: ActionDecision | None, execution: ActionExecution | None) -> list[JsonValue] | None:
+    """Return the replica counts before and after the last scale, while its decision is the newest."""
     if decision is None or execution is None or execution.decision_seq != decision.seq:
         return None
     counts = [decision.request.evidence.facts.get("total"), decision.request.params.get("replicas")]
     return counts if decision.request.kind == Kind.SCALE and None not in counts else None
 
 
-def _foremost(asked: Sequence[ActionApproval], status: ReconcileStatus | None) -> ActionApproval | None:
-    """The approval to show first: a rollback, else one for the action that is needed now, else the newest."""
+def _approval_to_show(asked: Sequence[ActionApproval], status: ReconcileStatus | None) -> ActionApproval | None:
+    """Pick the approval to show first: a rollback, else that of the action needed now, else the newest."""
     needed = "" if status is None else status.kind
     return max(
         asked,
@@ -742,7 +748,10 @@ def _reason(status: ReconcileStatus | None, reconciler_on: bool) -> str:
 
 
 def _desired_count(service: Service, seen: ObservedService | None) -> int:
-    """An adopted workload has the count that it was found with, until a file, an override or a scale sets one."""
+    """Return the replica count to show as desired.
+
+    An adopted workload has the count that it was found with, until a file, an override or a scale sets a count.
+    """
     never_scaled = service.replicas_unmanaged and service.count_origin is None and service.declared_replicas is None
     if seen is None or not (service.count_as_found or never_scaled):
         return service.replicas

@@ -42,12 +42,14 @@ class Strips:
     def of(self, caller: Caller, names: Sequence[str]) -> dict[str, list[Hour]]:
         """Return each service's hours, which end with the present one. Raises Forbidden or StoreUnavailable."""
         require(caller, Role.VIEWER)
-        now, incidents, releases = self._store.read(lambda tx: _events(tx, names))
+        now, incidents, releases = self._store.read(lambda tx: _read_incidents_and_releases(tx, names))
         counts = self._trends.counts(caller, names)
         return {name: strip(now, counts[name], incidents.get(name, ()), releases.get(name, ())) for name in names}
 
 
-def _events(tx: Tx, names: Sequence[str]) -> tuple[float, Mapping[str, list[Span]], Mapping[str, list[float]]]:
+def _read_incidents_and_releases(
+    tx: Tx, names: Sequence[str]
+) -> tuple[float, Mapping[str, list[Span]], Mapping[str, list[float]]]:
     now = tx.now()
     oldest = tx.activity.position(Table.INCIDENTS, now - HOURS * HOUR_S * SECOND)
     count = min(INCIDENTS_MAX, tx.activity.position(Table.INCIDENTS, None) - oldest)
@@ -90,7 +92,7 @@ def _spans(now: float, counts: Mapping[str, Sequence[Sample]]) -> Iterator[tuple
     states: dict[float, Hour] = {}  # the two series change together, so only the last state of an instant counts
     for at, name, value in samples:
         latest[name] = value
-        states[at] = _state(latest.get("ready"), latest.get("replicas"))
+        states[at] = _hour_state(latest.get("ready"), latest.get("replicas"))
     changes: list[tuple[float, Hour]] = []
     for at, state in states.items():
         if not changes or changes[-1][1] is not state:
@@ -99,7 +101,7 @@ def _spans(now: float, counts: Mapping[str, Sequence[Sample]]) -> Iterator[tuple
         yield start, max(start, end), state
 
 
-def _state(ready: float | None, replicas: float | None) -> Hour:
+def _hour_state(ready: float | None, replicas: float | None) -> Hour:
     if ready is None or replicas is None:
         return Hour.UNKNOWN
     if not replicas:

@@ -17,7 +17,7 @@ def shown_status(status: ServiceStatus, availability: Availability) -> ServiceSt
 
 def add_symptoms(item: core.Service, symptoms: Symptoms) -> None:
     """Add the alerts to the view, and put the symptoms before its reason."""
-    item["alerts"] = [_alert(each) for each in symptoms.alerts[:ALERTS_SHOWN]]
+    item["alerts"] = [_alert_view(each) for each in symptoms.alerts[:ALERTS_SHOWN]]
     item["notes"] += [f"{item['name']}: {each.explained(each.state)}" for each in symptoms.alerts[:NOTES_MAX]]
     if not item["availability"].has_symptoms:
         return
@@ -27,7 +27,7 @@ def add_symptoms(item: core.Service, symptoms: Symptoms) -> None:
         item["reason"] = f"{symptoms.summary}; {item['reason']}"
 
 
-def _alert(alert: OpenAlert) -> core.Alert:
+def _alert_view(alert: OpenAlert) -> core.Alert:
     return {
         "event": show_id("E", alert.event),
         "name": alert.name,

@@ -36,16 +36,17 @@ _JOBS = {JobProgress.STARTED: "running", JobProgress.DONE: "succeeded", JobProgr
 
 
 class Milestone(NamedTuple):
-    """`state` is running, succeeded, failed, or "" for none of them."""
+    """One step in the timeline of a release. `state` is running, succeeded, failed or ""."""
 
     label: str
     state: str
 
 
 class TimelineEntry(NamedTuple):
-    """`problem` is why it failed or changed nothing, and `action` the id of its action, if it has one.
+    """One version in a service's timeline, with its last release.
 
-    `way_back` has the parameters of a rollback to it, with its data if that is kept, or is None if none can work.
+    `problem` is why the release failed or changed nothing, and `action` the id of its action, if any. `way_back` has
+    the parameters of a rollback to this version, with its data if that is kept, or is None if no rollback can work.
     """
 
     version: str
@@ -71,10 +72,13 @@ def timeline(tx: Tx, history: History, service: Service, seen: ObservedService |
         repeated = (each for each in newest if each.revision.matches(release.revision))
         if all(each.phase is Phase.CANCELLED is not release.phase for each in repeated):
             newest.append(release)
-    return [_entry(tx, history, each, _way_back(history, each, service, seen)) for each in newest[:RELEASES_SHOWN]]
+    return [
+        _timeline_entry(tx, history, each, _rollback_params_for(history, each, service, seen))
+        for each in newest[:RELEASES_SHOWN]
+    ]
 
 
-def _way_back(
+def _rollback_params_for(
     history: History, release: Release, service: Service, seen: ObservedService | None
 ) -> Mapping[str, JsonValue] | None:
     current, revision = history.current, release.revision
@@ -90,7 +94,9 @@ def _way_back(
     return rollback_params(revision)
 
 
-def _entry(tx: Tx, history: History, release: Release, way_back: Mapping[str, JsonValue] | None) -> TimelineEntry:
+def _timeline_entry(
+    tx: Tx, history: History, release: Release, way_back: Mapping[str, JsonValue] | None
+) -> TimelineEntry:
     record = record_of(tx, release)
     rollout, outcome = (None, None) if record is None else (record.rollout, record.outcome)
     cancelled = (
@@ -111,8 +117,10 @@ def _entry(tx: Tx, history: History, release: Release, way_back: Mapping[str, Js
         at=rfc3339(release.at),
         runs=release.runs and not rolling,
         milestones=(
-            *(() if rollout is None else _of_rollout(rollout, release)),
-            *_verdict(tx, release, untouched=untouched, taken_back=result_of(history, release) is Result.ROLLED_BACK),
+            *(() if rollout is None else _rollout_milestones(rollout, release)),
+            *_verdict_milestones(
+                tx, release, untouched=untouched, taken_back=result_of(history, release) is Result.ROLLED_BACK
+            ),
         ),
         problem=(in_full(release.failure.reason) if release.failure else cancelled) or release.unrestored,
         action="" if release.action_seq is None else show_id("X", release.action_seq),
@@ -137,7 +145,7 @@ def steps_of(release: Release, rollout: Rollout | None) -> list[Milestone]:
     return [Milestone(label, state) for label, state in zip_longest(labels, states, fillvalue="")]
 
 
-def _of_rollout(rollout: Rollout, release: Release) -> Iterator[Milestone]:
+def _rollout_milestones(rollout: Rollout, release: Release) -> Iterator[Milestone]:
     unfinished = "running" if release.phase is Phase.ROLLING else "failed"
     if rollout.evidence.get(EXECS):
         yield Milestone("backup", "succeeded" if rollout.stage > Stage.BACKUP else unfinished)
@@ -162,7 +170,7 @@ def _passed(tx: Tx, release: Release) -> str:
     return watch.evidence if watch.findings.no_health_check else "verified"
 
 
-def _verdict(tx: Tx, release: Release, *, untouched: bool, taken_back: bool) -> Iterator[Milestone]:
+def _verdict_milestones(tx: Tx, release: Release, *, untouched: bool, taken_back: bool) -> Iterator[Milestone]:
     if release.failure is not None:
         yield Milestone("halted" if release.halted else "failed", "failed")
     match release.phase:

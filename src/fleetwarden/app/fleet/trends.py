@@ -60,12 +60,12 @@ class _Track:
             if value != (unstored[-1][1] if unstored else before):
                 unstored.append((now, value))
             if series in COUNTS or is_scaled or now - at >= SIGNAL_EVERY_S:
-                self._keep(series, now)
+                self._buffer_changes(series, now)
             if value is not None and now - self.last.get(series, (now, None))[0] >= REPEAT_S:
                 self.last[series] = now, value
                 self.buffered.append((series, (now, value)))
 
-    def _keep(self, series: str, now: float) -> None:
+    def _buffer_changes(self, series: str, now: float) -> None:
         """Buffer the peak among the series' changes, the fall from that peak and the last change, each at its time."""
         if not (changes := self.unstored.pop(series)):
             return
@@ -80,7 +80,10 @@ class _Track:
 
 
 class Trends:
-    """`evaluation` gives the autoscaler's last evaluation of a service on this plane."""
+    """Records and serves the samples of the console's charts.
+
+    `evaluation` gives the autoscaler's last evaluation of a service on this plane.
+    """
 
     def __init__(
         self,
@@ -112,7 +115,7 @@ class Trends:
             self._flush(SEGMENT_S)
 
     def sample_load(self) -> None:
-        """Sample the autoscaled services. Called after each evaluation, so that no load that decides is missed."""
+        """Sample the autoscaled services after each evaluation, so that no load behind a decision is missed."""
         services, now = self._configuration.current().last_good_fleet.services, self._now()
         with self._lock:
             for name, track in self._tracks.items():
@@ -143,7 +146,7 @@ class Trends:
         for segment in self._store.read(lambda tx: tx.charts.of(name, int((now - KEPT_S) * SECOND))):
             for series, samples in segment.series.items():
                 found[series] += samples
-        for series, value in (self._counts(name) | self._signals(name)).items():
+        for series, value in (self._counts(name) | self._signal_values(name)).items():
             found[series].append((now, value))
         return {series: _reduced(samples, now - span_s, lowest=series == "ready") for series, samples in found.items()}
 
@@ -166,14 +169,14 @@ class Trends:
         return round(self._clock.now() / SECOND, 1)
 
     def _own(self, name: str) -> Values:
-        return (self._counts(name) if self._fleet.reconciles(name) else {}) | self._signals(name)
+        return (self._counts(name) if self._fleet.reconciles(name) else {}) | self._signal_values(name)
 
     def _counts(self, name: str) -> Values:
         seen = self._fleet.seen(name, self._clock.now())
         return dict.fromkeys(COUNTS) if seen is None else {"ready": seen.ready, "replicas": seen.total}
 
-    def _signals(self, name: str) -> Values:
-        """By `name (unit)`, with bytes as MB."""
+    def _signal_values(self, name: str) -> Values:
+        """Return the service's last evaluated signal values, keyed by `name (unit)`, with bytes as MB."""
         evaluation, values = self._evaluation(name), Values()
         for signal in () if evaluation is None else evaluation.signals:
             if (value := signal.get("value")) is not None:
@@ -196,7 +199,9 @@ class Trends:
 
         def append(tx: Tx) -> None:
             for name, (_, samples) in due.items():
-                tx.charts.add(ChartSegment(service=name, starts_at=_start(samples, tx), series=_by_series(samples)))
+                tx.charts.add(
+                    ChartSegment(service=name, starts_at=_segment_start(samples, tx), series=_by_series(samples))
+                )
             tx.charts.prune(int((now - KEPT_S) * SECOND))
 
         try:
@@ -210,8 +215,8 @@ class Trends:
                 track.buffered = deque((each for each in track.buffered if each not in stored), BUFFERED_MAX)
 
 
-def _start(samples: list[tuple[str, Sample]], tx: Tx) -> int:
-    """The time of the first sample. Its microseconds come from the transaction, to keep two planes' rows apart."""
+def _segment_start(samples: list[tuple[str, Sample]], tx: Tx) -> int:
+    """Return the time of the first sample, with the transaction's microseconds to keep planes' rows apart."""
     return int(samples[0][1][0]) * SECOND + tx.now() % SECOND
 
 
@@ -223,7 +228,10 @@ def _by_series(samples: Iterable[tuple[str, Sample]]) -> defaultdict[str, list[S
 
 
 def _reduced(samples: list[Sample], since: float, *, lowest: bool) -> list[Sample]:
-    """The samples from `since` on. Of too many, each interval keeps its extreme and its last one."""
+    """Return the samples from `since` on, thinned if there are too many.
+
+    Each interval then keeps its extreme and its last sample.
+    """
     ordered = sorted(samples, key=lambda sample: sample[0])
     earlier = [value for at, value in ordered if at < since]
     shown = [(since, value) for value in earlier[-1:]] + ordered[len(earlier) :]

@@ -45,7 +45,10 @@ class VersionViews:
         self._fleet = fleet
 
     def of(self, caller: Caller, name: str) -> Item:
-        """`{service, declared, running, known, note, history}`, history newest first.  Raises Forbidden, NotFound."""
+        """Return a service's declared, running, known and past versions. Raises Forbidden or NotFound.
+
+        The form is `{service, declared, running, known, note, history}`, with the history newest first.
+        """
         require(caller, Role.VIEWER)
         service = self._service(name)
         now, ran, last, released = self._store.read(
@@ -70,7 +73,10 @@ class VersionViews:
         }
 
     def changes(self, caller: Caller, name: str) -> Item:
-        """`{service, synced_by, items}`: its releases by any tool, newest first.  Raises Forbidden, NotFound."""
+        """Return a service's releases by any tool, newest first, as `{service, synced_by, items}`.
+
+        Raises Forbidden or NotFound.
+        """
         require(caller, Role.VIEWER)
         service = self._service(name)
         now, history, ran = self._store.read(
@@ -85,7 +91,7 @@ class VersionViews:
         }
 
     def _kept_settings(self, service: Service, revisions: Collection[Revision]) -> Mapping[Revision, RevisionSettings]:
-        """The releases are worth listing even if the substrate does not answer."""
+        """Return the settings of these revisions, or {} on a failure, so that releases can still be listed."""
         try:
             return self._settings_of(service, revisions)
         except FleetError as error:

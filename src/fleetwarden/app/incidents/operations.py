@@ -27,13 +27,16 @@ from fleetwarden.wording.outputs import in_full
 
 
 class IncidentViews:
-    """Each raises Forbidden or StoreUnavailable."""
+    """Read-only views of incidents. Each method may raise Forbidden or StoreUnavailable."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     def page(self, caller: Caller, page: Page) -> PageOf[responses.Incident]:
-        """Newest first. The state `open` includes those that are recovering, and `target` is the root cause."""
+        """Return one page of incidents, newest first.
+
+        The state `open` includes recovering incidents, and `target` is the root cause.
+        """
         require(caller, Role.VIEWER)
 
         def read(tx: Tx) -> PageOf[responses.Incident]:
@@ -45,15 +48,15 @@ class IncidentViews:
         return self._store.read(read)
 
     def concerns(self, caller: Caller) -> Concerns:
-        """The warnings that still hold, which are no incidents."""
+        """Return the open concerns: warnings that still apply but are not incidents."""
         require(caller, Role.VIEWER)
         return {"items": self._store.read(open_concerns)}
 
     def show(self, caller: Caller, incident_id: str) -> responses.IncidentDetail:
-        """Raises NotFound, or Misconfigured for a malformed id."""
+        """Return an incident in detail. Raises NotFound, or Misconfigured for a malformed id."""
         require(caller, Role.VIEWER)
         seq = parse_id(PREFIX, incident_id)
-        return self._store.read(lambda tx: _detail(tx, tx.incidents.get(seq)))
+        return self._store.read(lambda tx: _incident_detail(tx, tx.incidents.get(seq)))
 
     def of_service(self, caller: Caller, name: str) -> responses.Incident | None:
         """The open incident that the service is part of."""
@@ -91,7 +94,7 @@ def incident_view(incident: Incident, names: Names) -> responses.Incident:
     }
 
 
-def _detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
+def _incident_detail(tx: Tx, incident: Incident) -> responses.IncidentDetail:
     pending: list[str] = []
     if incident.resolved_at is None:
         incident, members = with_ledger(tx, incident), tx.faults.assigned()

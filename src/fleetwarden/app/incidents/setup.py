@@ -16,7 +16,10 @@ EVERY_S = 1.0
 
 
 class Incidents(Component):
-    """With the reconciler on, each plane records the faults of its shards. Otherwise the leader records them all."""
+    """The component that records faults and manages incidents.
+
+    With the reconciler on, each plane records the faults of its shards. Otherwise the leader records them all.
+    """
 
     def __init__(self, parts: ComponentContext) -> None:
         self._parts = parts
@@ -39,14 +42,14 @@ class Incidents(Component):
     def subscriptions(self) -> Sequence[Subscription]:
         polling = partial(Subscription, interval_s=EVERY_S, vital=False, rests=True)
         lead = polling(name=controller.CADENCE, run=self._lead)
-        record = polling(name=recorder.CADENCE, run=self._record, leased=False)
+        record = polling(name=recorder.CADENCE, run=self._record_faults, leased=False)
         return [record, lead] if self._reconciling else [lead]
 
     def has_suspects(self) -> bool:
         """Whether a service has a fault or may get one, so that a page may fall due at any moment."""
         return self._recorder.has_suspects
 
-    def _record(self, _: LeaseFence | None) -> int:
+    def _record_faults(self, _: LeaseFence | None) -> int:
         if self._parts.reconciler.paused:  # a plane that is stopping no longer observes
             return 0
         if changed := self._recorder.run():

@@ -60,12 +60,15 @@ class LedgerExport:
         self._checkpoints = checkpoints
 
     def page(self, caller: Caller, cursor: str | None) -> dict[str, JsonValue]:
-        """`{"items": [...], "next": cursor|null}`.  Raises Forbidden, Misconfigured (cursor), StoreUnavailable."""
+        """Return one page of the export, as `{"items": [...], "next": cursor or null}`.
+
+        Raises Forbidden, Misconfigured (invalid cursor) or StoreUnavailable.
+        """
         require(caller, Role.VIEWER)
         if cursor is None:
-            return self._store.read(_begin)
+            return self._store.read(_header_page)
         at = _read(cursor)
-        page = self._store.read(lambda tx: self._of_phase(tx, at))
+        page = self._store.read(lambda tx: self._read_phase_page(tx, at))
         place = _following(at, page)
         if place is not None:
             return {"items": page.items, "next": place.shown()}
@@ -73,10 +76,13 @@ class LedgerExport:
         return {"items": [*page.items, last], "next": None}
 
     def text(self, caller: Caller, digest: str) -> dict[str, JsonValue]:
-        """A text of the configuration by its digest.  Raises Forbidden (a registry, no administrator), NotFound."""
+        """Return a stored configuration text by its digest.
+
+        Raises NotFound, or Forbidden if a caller who is not an administrator requests a registry.
+        """
         return kept_text(self._store, caller, digest)
 
-    def _of_phase(self, tx: Tx, at: _Place) -> _Page:
+    def _read_phase_page(self, tx: Tx, at: _Place) -> _Page:
         if at.phase == "text":
             return _texts(tx, at.after)
         after = int(at.after)
@@ -107,7 +113,7 @@ class LedgerExport:
         return _Page(items=items, after=str(after + PAGE) if after + PAGE < len(every) else None)
 
 
-def _begin(tx: Tx) -> dict[str, JsonValue]:
+def _header_page(tx: Tx) -> dict[str, JsonValue]:
     tip, fleet = tx.ledger.tip(), tx.facts.get("fleet_id")
     header = {"type": "header", "format": FORMAT, "fleet": fleet, "at": tx.now()}
     phase = "sealed" if tx.retention.archived() is None else "retained"
@@ -144,11 +150,11 @@ def _retained(tx: Tx, after: int) -> _Page:
 
 def _texts(tx: Tx, after: str) -> _Page:
     rows = tx.texts.after(f"sha256:{after}", 1)  # one may be large
-    items = [{"type": "text", **_shown(row)} for row in rows]
+    items = [{"type": "text", **_exported_text(row)} for row in rows]
     return _Page(items=items, after=rows[-1].digest.removeprefix("sha256:") if rows else None)
 
 
-def _shown(one: KeptText) -> LedgerItem:
-    """A registry may hold secrets of services: an export names it by its digest and leaves the text out."""
+def _exported_text(one: KeptText) -> LedgerItem:
+    """Serialise a stored text for the export. A registry's body is left out, since it may contain secrets."""
     item = plain(one)
     return item if one.kind == "policy" else {**item, "body": None}

@@ -42,7 +42,7 @@ def _execution(execution: Any) -> responses.Entry:
     return _entry("execution", shown, summary, execution.source)
 
 
-def _approval(approval: Any) -> responses.Entry:
+def _approval_entry(approval: Any) -> responses.Entry:
     shown = serializers.approval(approval)
     summary = f"{shown['kind']} waits for approval: {approval.reason}"
     if shown["ended_at"] is not None:
@@ -62,7 +62,7 @@ def _entry(what: str, shown: Mapping[str, Any], summary: str, actor: str) -> res
 _SOURCES = (
     _Source("D", lambda tx, page: tx.decisions.list(page), lambda row: int(row.at), _decision),
     _Source("X", lambda tx, page: tx.executions.list(page), lambda row: int(row.at), _execution),
-    _Source("A", lambda tx, page: tx.approvals.list(page), lambda row: int(row.created_at), _approval),
+    _Source("A", lambda tx, page: tx.approvals.list(page), lambda row: int(row.created_at), _approval_entry),
     _Source("N", lambda tx, page: tx.journal.list(page), lambda row: int(row.at), _journal),
 )
 
@@ -74,10 +74,11 @@ class History:
     def of(
         self, caller: Caller, service: str, *, since: Micros | None = None, limit: int = 50, cursor: str = ""
     ) -> responses.History:
-        """`{"service", "items", "next"}`; each item `{id, at, what, actor, summary, record}`.
+        """Return one page of a service's history, as `{service, items, next}`.
 
-        A service of which nothing is known has an empty history: it may have left the registry long ago.  Raises
-        Forbidden, Misconfigured (limit not in 1 to 500, no such cursor), StoreUnavailable.
+        Each item is `{id, at, what, actor, summary, record}`. An unknown service has an empty history: it may have left
+        the registry long ago. Raises Forbidden, Misconfigured (limit not in 1 to 500, invalid cursor) or
+        StoreUnavailable.
         """
         require(caller, Role.VIEWER)
         if not 1 <= limit <= LIMIT_MAX:
@@ -135,7 +136,7 @@ def _merged(rows: Sequence[Sequence[Any]], limit: int, befores: dict[str, int]) 
 
 
 def _read_cursor(cursor: str) -> dict[str, int]:
-    """`A4D17N90X12` as numbers by letter.  Raises Misconfigured."""
+    """Parse a cursor such as `A4D17N90X12` into positions by letter. Raises Misconfigured."""
     found: dict[str, int] = {}
     rest = cursor
     while rest:

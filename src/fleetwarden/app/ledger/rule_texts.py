@@ -29,10 +29,10 @@ def rule_text(tx: Tx, decision: ActionDecision) -> str | None:
 def rule_texts(tx: Tx, decisions: Sequence[ActionDecision]) -> list[str | None]:
     """Batch form of `rule_text` that reads each policy snapshot once."""
     files: dict[str, KeptText | None] = {}
-    return [_text(tx, decision, files) for decision in decisions]
+    return [_find_rule_text(tx, decision, files) for decision in decisions]
 
 
-def _text(tx: Tx, decision: ActionDecision, files: dict[str, KeptText | None]) -> str | None:
+def _find_rule_text(tx: Tx, decision: ActionDecision, files: dict[str, KeptText | None]) -> str | None:
     if decision.rule_source.startswith(OVERRIDE):
         return _override_text(tx, decision)
     place = _PLACE.fullmatch(decision.rule_source)
@@ -43,10 +43,10 @@ def _text(tx: Tx, decision: ActionDecision, files: dict[str, KeptText | None]) -
     kept = files[decision.policy_digest]
     if kept is None or kept.name != place["file"]:
         return None
-    return _block(kept.body.splitlines(), int(place["line"]))
+    return _indented_block(kept.body.splitlines(), int(place["line"]))
 
 
-def _block(lines: list[str], number: int) -> str | None:
+def _indented_block(lines: list[str], number: int) -> str | None:
     """Line `number` (from 1) and what follows with a deeper indentation, without the common indentation."""
     if not 1 <= number <= len(lines):
         return None

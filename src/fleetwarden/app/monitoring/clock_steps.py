@@ -33,7 +33,7 @@ class StepNotifier:
         self._notified_at: Micros = 0
 
     def run(self) -> None:
-        """Raises StoreUnavailable."""
+        """Notify of a clock step if a notification is due. Raises StoreUnavailable."""
         if self._is_due(self._notified_at, self._time.now()):
             self._notified_at = self._store.transact("clock_step", self._notify)
 

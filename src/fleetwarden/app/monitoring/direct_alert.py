@@ -31,7 +31,7 @@ BACKOFF_MAX_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class AlertContext:
-    """`inline` sends on the caller's thread."""
+    """The dependencies of a direct alert. With `inline`, alerts are sent on the caller's thread."""
 
     settings: Settings
     clock: Clock
@@ -78,12 +78,12 @@ class DirectAlert:
     def fire(self, summary: str, cause: str = "") -> None:
         """Open the alert, unless it is open."""
         if self._message is None or self._message.fields.resolved:
-            self._message = self._compose(self._severity, summary, cause, resolved=False)
+            self._message = self._compose_message(self._severity, summary, cause, resolved=False)
 
     def resolve(self, summary: str) -> None:
         """Close the alert, if this plane or its predecessor opened it."""
         if self._targets and (self._message is None or not self._message.fields.resolved):
-            self._message = self._compose("info", summary, "", resolved=True)
+            self._message = self._compose_message("info", summary, "", resolved=True)
 
     def deliver(self) -> int:
         """Start the attempts that are due, and return their number."""
@@ -99,27 +99,30 @@ class DirectAlert:
             if progress.done and message.fields.resolved:
                 del self._targets[name]
             elif not progress.done and progress.not_before <= self._parts.clock.monotonic():
-                self._start(name, message, progress)
+                self._start_delivery(name, message, progress)
                 started += 1
         return started
 
     def send_once(self, summary: str, cause: str) -> None:
-        """For a process that is about to exit: make one attempt for each target that has not been alerted."""
-        message = self._compose(self._severity, summary, cause, resolved=False)
+        """Try once to alert each target that has not been alerted, for a process that is about to exit."""
+        message = self._compose_message(self._severity, summary, cause, resolved=False)
         for name in set(self._recipients()) - {NOTIFIER, *self._targets}:
-            self._attempt(name, message, progress := _Progress(message))
+            self._attempt_delivery(name, message, progress := _Progress(message))
             if not progress.done:
                 with suppress(OSError):  # so that the next start tries again
                     (self._folder / f"{self._prefix}{name}").unlink()
 
     def _recipients(self) -> Collection[str]:
-        """A page stands in for the incidents that cannot be opened, so it also takes their routes."""
+        """Return the names of the targets to alert.
+
+        A critical alert stands in for the incidents that cannot be opened, so it also takes their routes.
+        """
         services = self._parts.configuration.current().last_good_fleet.services
         groups, routes = {service.group for service in services.values()}, self._routes.current()
         kinds = (NoticeKind.PLANE, NoticeKind.INCIDENT) if self._severity == CRITICAL else (NoticeKind.PLANE,)
         return [NOTIFIER, *(name for kind in kinds for name in routes.recipients(groups, self._severity, kind))]
 
-    def _compose(self, severity: str, summary: str, cause: str, *, resolved: bool) -> Delivery:
+    def _compose_message(self, severity: str, summary: str, cause: str, *, resolved: bool) -> Delivery:
         now, kind = self._parts.clock.now(), NoticeKind.PLANE.value
         return Delivery(
             at=now,
@@ -136,15 +139,17 @@ class DirectAlert:
             fields=Fields(kind=kind, resolved=resolved, cause=cause, command="" if resolved else "fleetwarden doctor"),
         )
 
-    def _start(self, name: str, message: Delivery, progress: _Progress) -> None:
+    def _start_delivery(self, name: str, message: Delivery, progress: _Progress) -> None:
         progress.sending = True
         if not self._parts.inline:
             with suppress(RuntimeError):  # no thread is left
-                Thread(target=self._attempt, args=(name, message, progress), name="direct-alert", daemon=True).start()
+                Thread(
+                    target=self._attempt_delivery, args=(name, message, progress), name="direct-alert", daemon=True
+                ).start()
                 return
-        self._attempt(name, message, progress)
+        self._attempt_delivery(name, message, progress)
 
-    def _attempt(self, name: str, message: Delivery, progress: _Progress) -> None:
+    def _attempt_delivery(self, name: str, message: Delivery, progress: _Progress) -> None:
         marker = self._folder / f"{self._prefix}{name}"
         with suppress(OSError):  # before sending: an attempt that times out may still arrive
             marker.touch(mode=0o600)

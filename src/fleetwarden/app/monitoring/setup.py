@@ -76,7 +76,10 @@ class SelfMonitoring(Component):
             yield Subscription(name="traces", interval_s=1.0, run=lambda _: traces.run(), vital=False)
 
     def _send_heartbeat(self, url: str) -> bool:
-        """The monitor has to alert in the plane's place if the plane cannot act, or cannot page."""
+        """Send the heartbeat, unless the plane cannot act or cannot page.
+
+        The outside monitor then alerts in the plane's place.
+        """
         fleet = self._parts.configuration.current().last_good_fleet
         self._unpaged = why_nobody_is_paged(self._routes, self._parts.store, fleet)
         return not (self._unpaged or self.stale()) and send_heartbeat(url, self._parts.health())

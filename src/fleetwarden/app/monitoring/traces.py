@@ -31,12 +31,12 @@ class ActionTraces:
 
     def run(self) -> None:
         for execution in self._tail.rows():
-            self._export(execution)
+            self._export_trace(execution)
 
     def close(self) -> None:
         self._provider.shutdown()
 
-    def _export(self, execution: ActionExecution) -> None:
+    def _export_trace(self, execution: ActionExecution) -> None:
         def read(tx: Tx) -> tuple[ActionDecision, Micros | None]:
             decision = tx.decisions.get(execution.decision_seq)
             approval = decision.approval_seq

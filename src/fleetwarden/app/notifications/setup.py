@@ -53,7 +53,7 @@ class Notifications(Component):
             self.channel,
             self._dispatch,
             sender=parts.settings.fleet_host,
-            link=self._link,
+            link=self._console_link,
             console=parts.settings.fleet_public_url or "",
         )
         self.views = NotificationOperations(
@@ -93,8 +93,8 @@ class Notifications(Component):
     def _service_of(self, subject: str) -> Service | None:
         return self._parts.configuration.current().last_good_fleet.services.get(subject)
 
-    def _link(self, delivery: Delivery) -> str:
-        """The console page that the notice names, or else that of its service, or else the fleet page."""
+    def _console_link(self, delivery: Delivery) -> str:
+        """Return the console URL for a message: the page it names, else its service's, else the fleet page."""
         base = self._parts.settings.fleet_public_url
         known = delivery.subject in self._parts.configuration.current().last_good_fleet.services
         path = delivery.fields.link or (f"/services/{delivery.subject}" if known else "/")

@@ -109,7 +109,7 @@ def notifier(name: str) -> Notifier:
 
 
 def signal_provider(name: str | None) -> SignalProvider | None:
-    """The installed signal provider of that name; None without one.  Raises Misconfigured."""
+    """Load the installed signal provider of that name, or return None for no name. Raises Misconfigured."""
     if name is None:
         return None
     plugin: SignalProvider = load(SIGNAL_PROVIDERS, name)

@@ -44,7 +44,7 @@ def set_fleet_actuator(actuator: FleetActuator) -> None:
     It replaces the built-in one and is enabled regardless of FLEET_ACTUATOR. Raises Misconfigured if it does not
     implement the port.
     """
-    _require(
+    _require_attributes(
         actuator,
         ("substrate", "kinds", "simulates", "lateness_s", "acknowledged_is_final", "refusal", "actuate", "deadline_s"),
     )
@@ -57,21 +57,21 @@ def set_fleet_observer(observer: FleetObserver) -> None:
 
     Raises Misconfigured if it does not implement the port.
     """
-    _require(observer, ("name", "substrates", "observe"))
+    _require_attributes(observer, ("name", "substrates", "observe"))
     with _lock:
         _set.observers = [existing for existing in _set.observers if existing.name != observer.name] + [observer]
 
 
 def set_drain_provider(provider: DrainProvider) -> None:
     """Require evidence from `provider` before each reduction.  Raises Misconfigured if it lacks part of the port."""
-    _require(provider, ("evidence",))
+    _require_attributes(provider, ("evidence",))
     with _lock:
         _set.drain_provider = provider
 
 
 def set_default_notifier(notifier: Notifier) -> None:
     """Send notices to `notifier` as well as the journal. Raises Misconfigured if it does not implement the port."""
-    _require(notifier, ("name", "notify"))
+    _require_attributes(notifier, ("name", "notify"))
     with _lock:
         _set.notifier = notifier
 
@@ -127,7 +127,7 @@ def reset() -> None:
         _set.drain_provider = None
 
 
-def _require(part: object, names: tuple[str, ...]) -> None:
+def _require_attributes(part: object, names: tuple[str, ...]) -> None:
     missing = [name for name in names if not hasattr(part, name)]
     if missing:
         raise Misconfigured(

@@ -52,7 +52,7 @@ def watch_view(watch: DeployWatch) -> responses.Watch:
         "looks": watch.made,
         "usable": watch.usable,
         "healthy": watch.healthy,
-        "probes": [_probe(probe) for probe in watch.probes],
+        "probes": [_probe_view(probe) for probe in watch.probes],
         "proven": watch.proven,
         "reason": in_full(watch.failure) or watch.reason,
         "ended_at": rfc3339(watch.ended_at),
@@ -61,7 +61,7 @@ def watch_view(watch: DeployWatch) -> responses.Watch:
     }
 
 
-def _probe(probe: Probe) -> JsonValue:
+def _probe_view(probe: Probe) -> JsonValue:
     return {
         "at": rfc3339(probe.at),
         "sight": probe.sight.value,

@@ -95,8 +95,8 @@ class RolloutProgress:
             "updated": None if rollout is None else rollout.updated,
             "total": None if rollout is None else rollout.total,
             "until": rfc3339(found.until),
-            "commands": _commands(found),
-            "revisions": _by_revision(observed),
+            "commands": _available_commands(found),
+            "revisions": _replicas_by_revision(observed),
         }
 
     def _upcoming(self, tx: Tx, history: History, service: Service, observed: ObservedService | None) -> _Found | None:
@@ -106,7 +106,7 @@ class RolloutProgress:
             return None
         for approval in tx.approvals.open_of(name):
             if is_rolling(approval.request) and approval.request.source != Source.DEPLOY_WATCH:
-                return _Found(state=RolloutState.PENDING, message=f"it {_approval_state(approval)}")
+                return _Found(state=RolloutState.PENDING, message=f"it {_describe_approval_state(approval)}")
         if observed is None:
             return None
         current = as_observed(history, service, observed).current
@@ -163,7 +163,7 @@ def _watch_of(tx: Tx, release: Release) -> DeployWatch | None:
 def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -> _Found:
     """Describe a rolling restart, or a rollout that has not got as far as a watch."""
     if record.state in OPEN_RECORDS:
-        return _running(tx, record)
+        return _progress_of_open_action(tx, record)
     detail = record.note if record.outcome is None else in_full(failure_report(record.rollout, record.outcome))
     watch = tx.watches.of_action(record.seq)
     if record.state is not OutboxState.SUCCEEDED:
@@ -171,13 +171,15 @@ def _of_action(tx: Tx, record: OutboxRecord, observed: ObservedService | None) -
     if watch is None or watch.status is WatchStatus.REPLACED:
         return _Found(state=RolloutState.SUCCEEDED, message=detail, record=record)
     if watch.status is WatchStatus.RUNNING:
-        return _watching(record, watch, observed)
+        return _progress_while_watching(record, watch, observed)
     state = _BY_WATCH.get(watch.status, RolloutState.UNVERIFIED)
     message = "; ".join(filter(None, (in_full(watch.failure) or watch.reason, watch.follow_up)))
     return _Found(state=state, message=message, record=record, watch=watch)
 
 
-def _watching(record: OutboxRecord | None, watch: DeployWatch, observed: ObservedService | None) -> _Found:
+def _progress_while_watching(
+    record: OutboxRecord | None, watch: DeployWatch, observed: ObservedService | None
+) -> _Found:
     if observed is not None and observed.rolling_out:
         return _Found(
             state=RolloutState.PROGRESSING, message=observed.detail or "rolling out", record=record, watch=watch
@@ -200,11 +202,11 @@ def _of_release(tx: Tx, release: Release, record: OutboxRecord | None, observed:
         text = in_full(release.failure.reason)
         if record is not None and record.outcome is not None and not (record.outcome.ok or release.ready_at):
             text = in_full(failure_report(record.rollout, record.outcome)) if record.rollout else text
-        message = "; ".join(filter(None, (text, _follow_up(tx, release.rollback, release.failure.at, watch))))
+        message = "; ".join(filter(None, (text, _describe_follow_up(tx, release.rollback, release.failure.at, watch))))
         proposing = proposing and tx.now() < release.failure.at + PROPOSAL_WAIT
         return found(state=RolloutState.FAILED, message=message, proposing=proposing)
     if watch is not None and watch.status is WatchStatus.RUNNING:
-        return _watching(record, watch, observed)
+        return _progress_while_watching(record, watch, observed)
     if release.phase is Phase.PASSED:  # perhaps not its own watch, but a later one
         message = watch.reason if watch is not None and watch.proven else "it has passed a watch"
         return found(state=RolloutState.SUCCEEDED, message=message)
@@ -219,7 +221,7 @@ def _unless_quarantined(found: _Found, service: Service) -> _Found:
     return found
 
 
-def _follow_up(tx: Tx, rollback: Rollback | None, failed_at: Micros, watch: DeployWatch | None) -> str:
+def _describe_follow_up(tx: Tx, rollback: Rollback | None, failed_at: Micros, watch: DeployWatch | None) -> str:
     if rollback is not None and not rollback.decided:
         late = tx.now() >= failed_at + PROPOSAL_WAIT
         return "its rollback is deferred: see fleetwarden explain" if late else "its rollback is about to be proposed"
@@ -228,13 +230,13 @@ def _follow_up(tx: Tx, rollback: Rollback | None, failed_at: Micros, watch: Depl
             approval = tx.approvals.get(rollback.approval_seq)
             while approval.superseded_by is not None:
                 approval = tx.approvals.get(approval.superseded_by)
-            return f"its rollback {_approval_state(approval)}"
+            return f"its rollback {_describe_approval_state(approval)}"
     if watch is not None:
         return watch.follow_up
     return f"no action is taken: {rollback.refusal}" if rollback is not None and rollback.refusal else ""
 
 
-def _approval_state(approval: ActionApproval) -> str:
+def _describe_approval_state(approval: ActionApproval) -> str:
     if approval.status is ApprovalState.PENDING:
         return f"waits for approval {approval.id}: fleetwarden approvals grant {approval.id}"
     if approval.status is ApprovalState.GRANTED:
@@ -261,7 +263,7 @@ def _rollback_result(record: OutboxRecord, restored: Release | None) -> str:
     return "it was rolled back"
 
 
-def _running(tx: Tx, record: OutboxRecord) -> _Found:
+def _progress_of_open_action(tx: Tx, record: OutboxRecord) -> _Found:
     rollout = record.rollout
     if rollout is None or record.state is not OutboxState.RUNNING:
         return _Found(state=RolloutState.PENDING, message=f"{record.id} is {record.state}", record=record)
@@ -271,7 +273,7 @@ def _running(tx: Tx, record: OutboxRecord) -> _Found:
     return replace(found, state=RolloutState.PAUSED, until=rollout.until) if is_paused(rollout) else found
 
 
-def _commands(found: _Found) -> list[str]:
+def _available_commands(found: _Found) -> list[str]:
     if found.state is RolloutState.FAILED:
         return []
     if found.record is not None and found.record.state is OutboxState.RUNNING and (rollout := found.record.rollout):
@@ -281,7 +283,7 @@ def _commands(found: _Found) -> list[str]:
     return ["abort"] if running and found.watch is not None and found.watch.on_fail is OnFail.ROLLBACK else []
 
 
-def _by_revision(observed: ObservedService | None) -> list[responses.RevisionCount]:
+def _replicas_by_revision(observed: ObservedService | None) -> list[responses.RevisionCount]:
     total, ready = Counter[tuple[str, str]](), Counter[tuple[str, str]]()
     for replica in () if observed is None else observed.instances:
         template = "" if observed is None or replica.outdated else observed.template

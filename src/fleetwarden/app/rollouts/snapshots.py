@@ -43,7 +43,7 @@ class SnapshotOperations:
         is_container = service.capabilities.stepped and service.capabilities.adopts
         found = self._keeper(service).snapshots(service) if is_container else ()
         unrestored = self._store.read(unrestored_snapshots) if found else ()
-        return [_item(each, is_unrestored=each.id in unrestored) for each in found]
+        return [_snapshot_view(each, is_unrestored=each.id in unrestored) for each in found]
 
     def keeps(self, name: str) -> bool:
         """Whether this plane can keep copies of the service's data."""
@@ -66,7 +66,7 @@ class SnapshotOperations:
         if message := mode_refusal(command, service.mode):
             raise Refused(message, code="observe_only", hint="set mode: live in the registry first")
         keeper = self._keeper(service)
-        found = _find(keeper, service, snapshot)
+        found = _find_snapshot(keeper, service, snapshot)
 
         def record(tx: Tx) -> None:
             if _is_needed(tx, name, found):
@@ -120,7 +120,7 @@ class SnapshotOperations:
         """Check and record an administrator's request to read a copy, which has the service's secrets too."""
         service = self._service(caller, name, Role.ADMIN)
         keeper, path = self._keeper(service), posixpath.normpath("/" + path.lstrip("/"))
-        if not (found := _find(keeper, service, snapshot)).complete:
+        if not (found := _find_snapshot(keeper, service, snapshot)).complete:
             raise Conflict(f"the snapshot {snapshot} is incomplete", hint=f"fleetwarden snapshots list {name}")
         deed = f"requested {reading} of {'' if path == '/' else f'{path} in '}{_named(name, found)}"
         self._rules.run("snapshot_read", caller, lambda _: [], lambda tx: _journal(tx, caller, name, snapshot, deed))
@@ -140,7 +140,7 @@ class SnapshotOperations:
         return keeper
 
 
-def _find(keeper: SnapshotKeeper, service: Service, snapshot: str) -> Snapshot:
+def _find_snapshot(keeper: SnapshotKeeper, service: Service, snapshot: str) -> Snapshot:
     if (found := next((each for each in keeper.snapshots(service) if each.id == snapshot), None)) is None:
         raise NotFound(
             f"{service.name} has no snapshot {snapshot!r}", hint=f"fleetwarden snapshots list {service.name}"
@@ -164,7 +164,7 @@ def _is_needed(tx: Tx, name: str, snapshot: Snapshot) -> bool:
     return any(each.request.params.get(SNAPSHOT) == snapshot.id for each in tx.approvals.open_of(name, Kind.ROLLBACK))
 
 
-def _item(snapshot: Snapshot, *, is_unrestored: bool) -> responses.Snapshot:
+def _snapshot_view(snapshot: Snapshot, *, is_unrestored: bool) -> responses.Snapshot:
     return {
         "id": snapshot.id,
         "at": rfc3339(snapshot.at) or "",

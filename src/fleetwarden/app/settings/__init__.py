@@ -365,7 +365,7 @@ class Settings(
 
     @property
     def certificate_file(self) -> Path:
-        """The one that a plane with TLS serves. A self-signed one has its key too."""
+        """The certificate that a plane with TLS serves. A self-signed certificate's file has its key too."""
         return self.fleet_http_tls_cert_file or self.fleet_data_dir / SELF_SIGNED
 
     def config_file(self, name: str) -> Path:
@@ -442,7 +442,7 @@ def load_settings(config_dir: Path | None, environ: Mapping[str, str], *, workin
     working_dir = (working_dir or Path.cwd()).absolute()
     problems: list[Problem] = []
     warnings: list[Problem] = []
-    folder = _folder(config_dir, environ, working_dir)
+    folder = _resolve_config_folder(config_dir, environ, working_dir)
     written = _from_env_file(folder, problems, warnings)
     written |= _from_environment(environ, working_dir, warnings)
     client = _client_variables(written)
@@ -476,7 +476,7 @@ def _client_variables(written: dict[str, _Written]) -> dict[str, str]:
     return client | {name: written[name].value for name in shared if name in written}
 
 
-def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Path) -> Path:
+def _resolve_config_folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Path) -> Path:
     named = environ.get("FLEET_CONFIG", "").strip()
     if config_dir is None and not named:
         return _or_generated(working_dir / "fleet", environ, working_dir)
@@ -491,7 +491,7 @@ def _folder(config_dir: Path | None, environ: Mapping[str, str], working_dir: Pa
 
 
 def _or_generated(folder: Path, environ: Mapping[str, str], working_dir: Path) -> Path:
-    """The configuration that `up --from` has written stands in for a folder that has none."""
+    """Return `folder`, or the folder that `up --from` has generated if `folder` has no configuration."""
     named = _Written(environ.get("FLEET_DATA_DIR", "").strip() or ".fleetwarden", ENVIRONMENT, 0, working_dir)
     with suppress(OSError, ValueError):
         if (generated := _as_path(named, environ) / GENERATED).is_dir() and not configuration_files(folder):
@@ -558,7 +558,7 @@ def _as_value(name: str, text: str) -> str | float | bool:
 
 
 def _as_path(one: _Written, environ: Mapping[str, str]) -> Path:
-    """An absolute path.  `~` is the home directory that the environment names."""
+    """Convert a setting to an absolute path. `~` is the home directory that the environment names."""
     path = one.start / one.value
     if one.value == "~" or one.value.startswith("~/"):
         if not environ.get("HOME"):

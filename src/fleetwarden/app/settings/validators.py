@@ -21,7 +21,7 @@ class Hidden(Protocol):
 
 
 def actuators(value: object) -> object:
-    """`process`, `dryrun`, or a comma list of substrates that may act."""
+    """Parse the actuator setting: `process`, `dryrun`, or a comma list of substrates that may act."""
     if not isinstance(value, str):
         return value
     words = _names(value.lower()) or [value]
@@ -50,7 +50,7 @@ def words(value: object) -> object:
 
 
 def hours(value: str) -> str:
-    """Normalise a range of the day. The policy that is made of an invalid one reports it."""
+    """Normalise a range of hours. An invalid range is kept, and the policy generated from it reports it."""
     return as_hours(value) or value
 
 
@@ -118,7 +118,7 @@ def host(value: str) -> str:
 
 
 def networks(value: object) -> object:
-    """A comma list of addresses and networks: `10.0.0.2, 172.28.0.0/24`."""
+    """Parse a comma list of addresses and networks, such as `10.0.0.2, 172.28.0.0/24`."""
     if not isinstance(value, str):
         return value
     words = _names(value)

@@ -11,7 +11,10 @@ lazy from fleetwarden.adapters.substrates.docker.workloads.earlier_state import 
 
 
 def import_docker_state(store: Store, data_dir: Path) -> None:
-    """Call this before anything else opens those files. It can be interrupted and repeated."""
+    """Move what the Docker state files of earlier releases contain into the store.
+
+    Call this before anything else opens those files. The import can be interrupted and repeated.
+    """
     for file in sorted(data_dir.glob("docker/*.json")):
         with taken_from(file) as earlier:
             if not earlier.is_empty:

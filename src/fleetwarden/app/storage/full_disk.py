@@ -26,7 +26,7 @@ def naming_a_full_disk(settings: Settings) -> Iterator[None]:
         raise
     except (FleetError, OSError) as error:
         of_sqlite = isinstance(error, StoreUnavailable) and sqlite_path(settings.store_url) is not None
-        if not (of_sqlite or _lacked_space(error)) or (folder := _full_folder(settings)) is None:
+        if not (of_sqlite or _lacked_space(error)) or (folder := _find_full_folder(settings)) is None:
             raise
         raise DiskFull(f"the disk of {folder} is full", hint="free some space there, and try again") from error
 
@@ -37,7 +37,7 @@ def _lacked_space(error: BaseException | None) -> bool:
     return error is not None and _lacked_space(error.__cause__)
 
 
-def _full_folder(settings: Settings) -> Path | None:
+def _find_full_folder(settings: Settings) -> Path | None:
     database = sqlite_path(settings.store_url)
     for folder in filter(None, (settings.fleet_data_dir, database and database.parent)):
         with suppress(OSError):

@@ -25,7 +25,7 @@ class HighWaterMark:
         self._tokens = TokenRecord(settings)
 
     def behind(self, tx: Tx, mark: int) -> JournalEntry | None:
-        """The newest entry, if it is older than the mark.  An empty store is a new one."""
+        """Return the newest journal entry if it is older than the mark. An empty store counts as new."""
         return next((entry for entry in tx.journal.list(Page(limit=1)) if entry.seq < mark), None)
 
     def read(self) -> int:

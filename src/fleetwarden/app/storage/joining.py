@@ -21,10 +21,11 @@ from fleetwarden.store.factory import open_store
 
 
 def join_store(settings: Settings, store: Store, clock: Clock) -> None:
-    """At a host's first start on a shared store, copy the holds of the store in its data folder, which stays as it is.
+    """Copy the update holds of this host's earlier store, at the host's first start on a shared store.
 
-    The checkpoints of that store are set aside, since they sign seals that the shared ledger has never had.
-    Call this before the host publishes its services, since any plane may then update them. Raises Misconfigured.
+    The earlier store in the data folder stays as it is. Its checkpoints are set aside, since they sign seals that the
+    shared ledger has never had. Call this before the host publishes its services, since any plane may then update them.
+    Raises Misconfigured.
     """
     host, earlier = settings.fleet_host, settings.fleet_data_dir / STORE_FILE
     if database_file(settings) is not None or not earlier.is_file() or moved_away(earlier):

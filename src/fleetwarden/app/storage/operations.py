@@ -51,16 +51,16 @@ class EpochOperations:
         """List all epochs, newest first."""
         require(caller, Role.VIEWER)
         rows = self._store.read(lambda tx: tx.epochs.all())
-        return {"items": [_epoch(epoch) for epoch in reversed(rows)], "next": None}
+        return {"items": [_epoch_view(epoch) for epoch in reversed(rows)], "next": None}
 
     def release(self, caller: Caller, *, reason: str) -> Item:
         """Lift a restore's freeze. Raises Forbidden, Misconfigured (no reason) or Conflict (not frozen)."""
         require(caller, Role.ADMIN)
         released = self._store.transact("release_epoch", lambda tx: epochs.release(tx, by=caller.person, reason=reason))
-        return {"items": [_epoch(epoch) for epoch in released], "next": None}
+        return {"items": [_epoch_view(epoch) for epoch in released], "next": None}
 
 
-def _epoch(one: Epoch) -> Item:
+def _epoch_view(one: Epoch) -> Item:
     return {
         "id": show_id("E", one.seq),
         "at": rfc3339(one.at),
@@ -83,7 +83,7 @@ class Storage:
         self._database = sqlite_path(self._url)
 
     def schema(self) -> Item:
-        """`{schema, newest, outdated, newer}`; `schema` is None where there is no store yet."""
+        """Return the schema status, `{schema, newest, outdated, newer}`. `schema` is None without a store."""
         found = self._schema()
         known = found is None or found in REVISIONS
         return {
@@ -101,7 +101,7 @@ class Storage:
     def back_up(self, file: Path) -> Item:
         """Write a backup; a plane may run.  Raises NotFound (no store), Conflict (`file` exists), StoreUnavailable."""
         with naming_a_full_disk(self._settings):
-            return _told(file, self._back_up(file))
+            return _backup_view(file, self._back_up(file))
 
     def _back_up(self, file: Path) -> Manifest:
         file = file.absolute()
@@ -115,7 +115,10 @@ class Storage:
         return archive.back_up_sqlite(self._database, file, version=version, at=at)
 
     def migrate(self) -> Item:
-        """Bring the schema up to date, after a backup.  Raises Misconfigured for a newer one, or while a plane runs."""
+        """Bring the schema up to date, after a backup.
+
+        Raises Misconfigured for a newer schema, or while a plane runs.
+        """
         before = self.schema()
         if before["newer"]:
             raise Misconfigured(
@@ -134,11 +137,11 @@ class Storage:
         if self._database is None or self._database.is_file():
             known = self.schema()
             if known["outdated"]:
-                backup = self._beside(f"before-schema-{known['newest']}-from-{known['schema']}")
+                backup = self._new_backup_path(f"before-schema-{known['newest']}-from-{known['schema']}")
                 self._back_up(backup)
         return open_store(self._settings.store_address, self._clock), backup
 
-    def _beside(self, name: str) -> Path:
+    def _new_backup_path(self, name: str) -> Path:
         folder = self._settings.fleet_data_dir / FOLDER
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -156,8 +159,10 @@ class Storage:
         kept: Path | None = None
         try:
             if self._database is not None:
-                kept = self._beside("replaced")
-                begin = self._begin(manifest, file, backup_restore.highest_numbers(self._database), self._database)
+                kept = self._new_backup_path("replaced")
+                begin = self._prepare_restored_state(
+                    manifest, file, backup_restore.highest_numbers(self._database), self._database
+                )
                 backup_restore.restore_sqlite(file, self._database, self._clock, begin, replace=replace, kept=kept)
             else:
                 kept, begin = self._restore_postgresql(file, manifest, replace=replace)
@@ -170,13 +175,17 @@ class Storage:
                 ) from error
             raise
         # Archive the old ledger's checkpoints too, since its latest seals are not in the backup.
-        CheckpointFile(self._settings.fleet_data_dir).set_aside(self._beside("replaced-ledger").with_suffix(".jsonl"))
+        CheckpointFile(self._settings.fleet_data_dir).set_aside(
+            self._new_backup_path("replaced-ledger").with_suffix(".jsonl")
+        )
         TokenRecord(self._settings).forget_unusable_secret(begin.fates)
         replaced = str(kept) if kept is not None and kept.exists() else None
         tokens = {"revoked_tokens": list(begin.tokens.revoked), "suspended_tokens": list(begin.tokens.suspended)}
-        return {**_told(file, manifest), "replaced": replaced, "frozen": True, **tokens}
+        return {**_backup_view(file, manifest), "replaced": replaced, "frozen": True, **tokens}
 
-    def _begin(self, manifest: Manifest, file: Path, highest: Mapping[str, int], replaced: Path | None) -> _Restored:
+    def _prepare_restored_state(
+        self, manifest: Manifest, file: Path, highest: Mapping[str, int], replaced: Path | None
+    ) -> _Restored:
         fates = TokenRecord(self._settings).read()
         if replaced is not None and replaced.is_file():
             with contextlib.suppress(FleetError):
@@ -193,10 +202,10 @@ class Storage:
 
     def _restore_postgresql(self, file: Path, manifest: Manifest, *, replace: bool) -> tuple[Path | None, _Restored]:
         highest = postgresql.highest_numbers(self._url)
-        kept = self._beside("replaced") if replace and any(highest.values()) else None
+        kept = self._new_backup_path("replaced") if replace and any(highest.values()) else None
         if kept is not None:
             self._back_up(kept)
-        begin = self._begin(manifest, file, highest, kept)
+        begin = self._prepare_restored_state(manifest, file, highest, kept)
         folder = self._settings.fleet_data_dir
         backup_restore.restore_postgresql(file, self._url, folder, self._clock, begin, replace=replace)
         return kept, begin
@@ -293,7 +302,7 @@ def open_migrated(settings: Settings, clock: Clock) -> SqliteStore | PostgresqlS
     return store
 
 
-def _told(file: Path, manifest: Manifest) -> Item:
+def _backup_view(file: Path, manifest: Manifest) -> Item:
     return {
         "file": str(file),
         "at": rfc3339(manifest.at),

@@ -42,7 +42,10 @@ class Restored(Record):
 
 
 def fates_in(tx: Tx) -> dict[str, Fate]:
-    """By the digest of each secret. The store knows nothing certain about a token that is still suspended."""
+    """Return the fate of each token, by the digest of its secret.
+
+    A token that is still suspended is left out, because the store knows nothing certain about it.
+    """
     unconfirmed = suspended(tx)
     return {
         token.secret_digest: Fate(
@@ -54,7 +57,7 @@ def fates_in(tx: Tx) -> dict[str, Fate]:
 
 
 def merged(first: Mapping[str, Fate], second: Mapping[str, Fate]) -> dict[str, Fate]:
-    """Where the two differ, the earlier end of a token applies."""
+    """Merge two sets of token fates. Where they differ, the earlier end of a token applies."""
     both = {**first, **second}
     for digest in first.keys() & second.keys():
         fates = (first[digest], second[digest])
@@ -91,7 +94,7 @@ class TokenRecord:
         self._file = settings.fleet_data_dir / FILE
 
     def read(self) -> dict[str, Fate]:
-        """Empty if the file is missing or damaged, so that a restore suspends the tokens."""
+        """Read the recorded token fates. A missing or damaged file gives {}, so that a restore suspends the tokens."""
         with contextlib.suppress(OSError, msgspec.DecodeError):
             return msgspec.json.decode(self._file.read_bytes(), type=dict[str, Fate])
         return {}

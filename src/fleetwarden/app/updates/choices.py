@@ -33,7 +33,10 @@ class Quarantines(Protocol):
 
 
 class UpdateChoices:
-    """Each command raises Forbidden, NotFound or Refused. `wake` starts a pass."""
+    """The commands that place and lift holds on updates. Each may raise Forbidden, NotFound or Refused.
+
+    `wake` starts a pass.
+    """
 
     def __init__(self, store: Store, commands: CommandGate, quarantines: Quarantines, wake: Callable[[], None]) -> None:
         self._store, self._commands, self._quarantines, self._wake = store, commands, quarantines, wake
@@ -54,7 +57,7 @@ class UpdateChoices:
             version = available_change(update, version_names(tx, [name], present=True).get(name, {})).after
             return f"{name} skips {version}, and takes a later version"
 
-        return self._run(caller, name, reason, change)
+        return self._run_command(caller, name, reason, change)
 
     def pause(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
         """Begin no update of the service until it is resumed. An update that has begun goes on."""
@@ -65,7 +68,7 @@ class UpdateChoices:
             _place(tx, hold_events.pause(name, caller.person, tx.now()))
             return f"The updates of {name} are paused"
 
-        return self._run(caller, name, reason, change)
+        return self._run_command(caller, name, reason, change)
 
     def resume(self, caller: Caller, name: str, *, reason: str = "") -> responses.Chosen:
         """Lift the service's pause, and no other hold."""
@@ -76,7 +79,7 @@ class UpdateChoices:
             _lift(tx, caller, name, pauses)
             return f"The updates of {name} are resumed{_of_others(pauses, caller)}"
 
-        return self._run(caller, name, reason, change)
+        return self._run_command(caller, name, reason, change)
 
     def unhold(
         self, caller: Caller, name: str, *, reason: str = "", only: Container[str] | None = None
@@ -100,7 +103,7 @@ class UpdateChoices:
             lifted = f"The holds of {name} are lifted{_of_others(holds, caller)}"
             return f"{lifted}, and its updates stay paused" if is_paused else lifted
 
-        return self._run(caller, name, reason, change)
+        return self._run_command(caller, name, reason, change)
 
     def _require(self, caller: Caller, name: str) -> None:
         services = self._commands.services()
@@ -108,8 +111,11 @@ class UpdateChoices:
         if name not in services:
             raise NotFound(f"no service {name!r} in the registry", hint=_LISTED)
 
-    def _run(self, caller: Caller, name: str, reason: str, change: Callable[[Tx], str]) -> responses.Chosen:
-        """Judge the command as a deploy of the service and of those that move with it, and make its change."""
+    def _run_command(self, caller: Caller, name: str, reason: str, change: Callable[[Tx], str]) -> responses.Chosen:
+        """Check a command against policy and make its change.
+
+        The command is judged as a deploy of the service and of the services that move with it.
+        """
         self._require(caller, name)
         services = self._commands.services()
 

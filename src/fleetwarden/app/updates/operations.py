@@ -22,7 +22,10 @@ _ORDER = {state: place for place, state in enumerate(UpdateState)}
 
 
 class UpdateStates(NamedTuple):
-    """`updates` has those that need attention first, and `checked_at` is the time of the latest poll."""
+    """The update state of all services that follow a registry.
+
+    `updates` lists first the services that need attention, and `checked_at` is the time of the latest poll.
+    """
 
     updates: Sequence[Update]
     paused: Collection[str]
@@ -31,23 +34,29 @@ class UpdateStates(NamedTuple):
 
 
 class UpdateOperations:
-    """Each raises Forbidden or StoreUnavailable. `wake` starts a pass."""
+    """Lists updates and requests checks. Each method may raise Forbidden or StoreUnavailable. `wake` starts a pass."""
 
     def __init__(self, store: Store, wake: Callable[[], None] = lambda: None) -> None:
         self._store, self._wake = store, wake
 
     def list(self, caller: Caller) -> responses.Updates:
-        """Every service that follows a registry, those that need attention first, and the recent updates."""
+        """List the services that follow a registry, and the recent updates. Services that need attention come first."""
         require(caller, Role.VIEWER)
-        return self._store.read(_listed)
+        return self._store.read(_updates_response)
 
     def of(self, caller: Caller, services: Collection[str]) -> Mapping[str, responses.Update]:
-        """Those of these services that follow a registry, at a cost that does not grow with the fleet."""
+        """Return the update status of each of these services that follows a registry.
+
+        The cost does not grow with the fleet.
+        """
         require(caller, Role.VIEWER)
 
         def read(tx: Tx) -> Mapping[str, responses.Update]:
             stored = updates_of(tx, services)
-            return {each["service"]: each for each in _items(tx, [stored[name] for name in services if name in stored])}
+            return {
+                each["service"]: each
+                for each in _update_views(tx, [stored[name] for name in services if name in stored])
+            }
 
         return self._store.read(read) if services else {}
 
@@ -57,7 +66,7 @@ class UpdateOperations:
 
         def read(tx: Tx) -> UpdateStates:
             updates = _sorted(tx)
-            repositories = _followed(tx, updates)
+            repositories = _followed_repositories(tx, updates)
             paused = {hold.service for hold in tx.updates.holds() if hold.cause is HoldCause.PAUSED}
             checked_at = max((each.checked_at for each in repositories if each is not None), default=None)
             return UpdateStates(updates, paused, rfc3339(checked_at), _is_checking(tx, repositories))
@@ -71,12 +80,12 @@ class UpdateOperations:
         def write(tx: Tx) -> responses.Updates:
             tx.facts.put(REQUESTED_AT, tx.now())
             tx.after_commit(self._wake)
-            return _listed(tx)
+            return _updates_response(tx)
 
         return self._store.transact("updates_check", write)
 
     def problems(self) -> Sequence[str]:
-        """The lines of `status`."""
+        """Return the warning lines about updates for `status`."""
         return self._store.read(update_problems)
 
 
@@ -94,12 +103,12 @@ def update_problems(tx: Tx) -> Sequence[str]:
     return lines[:PROBLEMS_SHOWN] + ([f"and {more} more problems with updates: fleetwarden updates"] * (more > 0))
 
 
-def _listed(tx: Tx) -> responses.Updates:
+def _updates_response(tx: Tx) -> responses.Updates:
     updates = _sorted(tx)
     return {
-        "items": _items(tx, updates),
-        "recent": _recent(tx, {each.service: each for each in updates}) if updates else [],
-        "checking": _is_checking(tx, _followed(tx, updates)),
+        "items": _update_views(tx, updates),
+        "recent": _recent_updates(tx, {each.service: each for each in updates}) if updates else [],
+        "checking": _is_checking(tx, _followed_repositories(tx, updates)),
     }
 
 
@@ -107,8 +116,8 @@ def _sorted(tx: Tx) -> list[Update]:
     return sorted(tx.updates.all().values(), key=lambda each: (_ORDER[each.state], each.service))
 
 
-def _followed(tx: Tx, updates: Sequence[Update]) -> list[Repository | None]:
-    """The repositories of these followers. None stands for one that has not been polled yet."""
+def _followed_repositories(tx: Tx, updates: Sequence[Update]) -> list[Repository | None]:
+    """Return the repositories that these services follow, with None for each that is not polled yet."""
     repositories = tx.updates.repositories()
     return [repositories.get(name) for name in {each.repository for each in updates} - {""}]
 
@@ -118,7 +127,7 @@ def _is_checking(tx: Tx, followed: Sequence[Repository | None]) -> bool:
     return any(each is None or (each.checked_at < requested_at and not each.throttled) for each in followed)
 
 
-def _items(tx: Tx, updates: Sequence[Update]) -> list[responses.Update]:
+def _update_views(tx: Tx, updates: Sequence[Update]) -> list[responses.Update]:
     if not updates:
         return []
     repositories, requested_at = tx.updates.repositories(), int(tx.facts.get(REQUESTED_AT) or 0)
@@ -128,12 +137,12 @@ def _items(tx: Tx, updates: Sequence[Update]) -> list[responses.Update]:
         stored.setdefault(row.service, []).append(hold_of_quarantine(row))
     holds = {each.service: applying(stored.get(each.service, ()), each, now, requested_at) for each in updates}
     return [
-        _item(each, repositories.get(each.repository), names.get(each.service, {}), holds[each.service])
+        _update_view(each, repositories.get(each.repository), names.get(each.service, {}), holds[each.service])
         for each in updates
     ]
 
 
-def _recent(tx: Tx, updates: Mapping[str, Update]) -> list[responses.RecentUpdate]:
+def _recent_updates(tx: Tx, updates: Mapping[str, Update]) -> list[responses.RecentUpdate]:
     recent: list[responses.RecentUpdate] = []
     for history, release, result in recent_deploys(tx.releases.these(list(updates)).values(), RECENT_SHOWN):
         change = version_change(history, release, updates[history.service])
@@ -151,7 +160,9 @@ def _recent(tx: Tx, updates: Mapping[str, Update]) -> list[responses.RecentUpdat
     return recent
 
 
-def _item(update: Update, repository: Repository | None, names: Names, holds: Sequence[Hold]) -> responses.Update:
+def _update_view(
+    update: Update, repository: Repository | None, names: Names, holds: Sequence[Hold]
+) -> responses.Update:
     return {
         "service": update.service,
         "group": update.group,
@@ -172,11 +183,11 @@ def _item(update: Update, repository: Repository | None, names: Names, holds: Se
         "notes": available_change(update, names or update.labels).notes,
         "choice": update.choice,
         "paused_by": next((each.author for each in holds if each.cause is HoldCause.PAUSED), None),
-        "holds": list(map(_hold, holds)),
+        "holds": list(map(_hold_view, holds)),
     }
 
 
-def _hold(hold: Hold) -> responses.UpdateHold:
+def _hold_view(hold: Hold) -> responses.UpdateHold:
     return {
         "cause": hold.cause,
         "version": hold.version,

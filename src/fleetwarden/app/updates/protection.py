@@ -31,7 +31,7 @@ class ProtectionOperations:
         if not service.capabilities.adopts:
             return None
         seen = (self._observations.observe_one(service) if fresh else None) or self._observations.last_of(service.name)
-        return None if seen is None else self._store.read(lambda tx: self._view(tx, seen))
+        return None if seen is None else self._store.read(lambda tx: self._protection_view(tx, seen))
 
     def of_followers(self, caller: Caller) -> Mapping[str, responses.Protection]:
         """Return the records of the services that follow a registry, as they were last observed."""
@@ -43,7 +43,7 @@ class ProtectionOperations:
     def _expected(self, tx: Tx, seen: ObservedService) -> Protection | None:
         return expected(seen, tx.releases.of(seen.name), self._commands.services())
 
-    def _view(self, tx: Tx, seen: ObservedService) -> responses.Protection | None:
+    def _protection_view(self, tx: Tx, seen: ObservedService) -> responses.Protection | None:
         if (record := self._expected(tx, seen)) is None:
             return None
         asking = record.unanswered(consents.always(tx, seen.name))
@@ -112,7 +112,7 @@ class ProtectionOperations:
         return {"service": name, "message": f"The updates of {name} ask again about data without a copy"}
 
     def _service(self, caller: Caller, name: str) -> Service:
-        """An answer takes the place of approvals, so it needs their role."""
+        """Look up a service and require the approver role, since a standing answer replaces approvals."""
         require_somewhere(caller, Role.APPROVER)
         if (service := self._commands.services().get(name)) is None:
             raise NotFound(f"no service {name!r} in the registry", hint="fleetwarden status lists the services")

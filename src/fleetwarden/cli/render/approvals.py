@@ -23,14 +23,14 @@ def show_approvals(
         return
     width = max(len(str(approval["short_id"])) for approval in items)
     for approval in items:
-        head = f"{str(approval['short_id']).ljust(width)}  {'  '.join(_head(approval, now))}"
+        head = f"{str(approval['short_id']).ljust(width)}  {'  '.join(_headline_parts(approval, now))}"
         screen.line(head, indent=width + 2)
         own = names.get(approval["target"], {})
         facts = [(term, localised(named(str(text), own), now)) for term, text in _facts(approval).items() if text]
         screen.table(("", ""), facts, indent=width + 2)
 
 
-def _head(approval: core.Approval, now: Any) -> list[str]:
+def _headline_parts(approval: core.Approval, now: Any) -> list[str]:
     parts = [str(approval["kind"]), str(approval["target"])]
     requester = f"requested by {labels.requester(approval)} {ago(approval['at'], now)}"
     parts.append(requester + (" (dry run)" if approval.get("dry_run") else ""))
@@ -89,7 +89,7 @@ def changes(approval: core.Approval) -> str:
         )
         count = max(len(chosen), int(evidence.get("total") or 0))  # alerts name no replicas
         which = counted(count, "replica") if replica is None else f"{approval['target']}#{replica}"
-        return f"restart {which}{_places(chosen)}"
+        return f"restart {which}{_describe_pids_and_ports(chosen)}"
     if kind in ("deploy_service", "rollback_service") and "version" in params:
         return f"version {params['version']}" + (f" replaces {_named(instances)}" if instances else "")
     text = ", ".join(f"{name} {value}" for name, value in params.items())
@@ -97,10 +97,10 @@ def changes(approval: core.Approval) -> str:
 
 
 def _named(instances: Sequence[Item]) -> str:
-    return counted(len(instances), "replica") + _places(instances)
+    return counted(len(instances), "replica") + _describe_pids_and_ports(instances)
 
 
-def _places(instances: Sequence[Item]) -> str:
+def _describe_pids_and_ports(instances: Sequence[Item]) -> str:
     text = ""
     for key in ("pid", "port"):
         values = [str(instance[key]) for instance in instances if instance.get(key)]

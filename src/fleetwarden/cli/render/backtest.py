@@ -28,7 +28,7 @@ def show(screen: Screen, found: Comparison) -> None:
     screen.table(("", *names), lines(found), indent=2)
     _bars(screen, found)
     for name, run in found.runs:
-        _changes(screen, name, run)
+        _show_scaling_changes(screen, name, run)
     for note in found.notes:
         screen.line(f"  · {note}", indent=4)
 
@@ -52,7 +52,7 @@ def _bar(count: int, top: int) -> str:
     return BARS[0] if count < 0 else BARS[1 + min(7, (count * 8 - 1) // top if count else 0)]
 
 
-def _changes(screen: Screen, name: str, run: Backtest) -> None:
+def _show_scaling_changes(screen: Screen, name: str, run: Backtest) -> None:
     reasons = ", ".join(f"{code} {number:,}" for code, number in run.reasons.items())
     screen.line(f"{name}: {len(run.actions):,} changes; ticks by reason: {reasons}")
     shown_now = run.actions if len(run.actions) <= ACTIONS_SHOWN else run.actions[: ACTIONS_SHOWN - 2]

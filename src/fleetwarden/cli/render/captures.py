@@ -29,7 +29,7 @@ def _show_replicas(screen: Screen, captured: Item, now: Any) -> None:
     if captured.get("problem"):
         screen.line(str(captured["problem"]), indent=2)
     for instance in captured.get("instances") or ():
-        screen.line(f"  #{instance['id']}: {', '.join(_about(instance, now))}", indent=4)
+        screen.line(f"  #{instance['id']}: {', '.join(_describe_replica(instance, now))}", indent=4)
         if instance.get("cut"):
             screen.line("    … (earlier lines are not shown)")
         for line in instance.get("lines") or ():
@@ -38,7 +38,7 @@ def _show_replicas(screen: Screen, captured: Item, now: Any) -> None:
             screen.line(f"    warning event: {warning}", indent=6)
 
 
-def _about(replica: Item, now: Any) -> list[str]:
+def _describe_replica(replica: Item, now: Any) -> list[str]:
     parts = [str(replica["status"])]
     parts += [f"pid {replica['pid']}"] if replica.get("pid") else []
     parts += [f"version {abbreviated(replica['version'])}"] if replica.get("version") else []
@@ -48,7 +48,7 @@ def _about(replica: Item, now: Any) -> list[str]:
 
 
 def show_versions(screen: Screen, body: Item, now: Any) -> None:
-    """One service's versions."""
+    """Print a service's declared, running and known versions, and its releases."""
     names, running = body.get("version_names", {}), ", ".join(body.get("running") or ()) or "not known"
     declared = f"version {body['declared']}" if body.get("declared") else "no version"
     screen.line(named(f"{body['service']}: {declared} is declared, running: {running}", names))

@@ -40,7 +40,7 @@ def _describe_step(entry: Item) -> str:
 
 
 def _step(step: Item) -> str:
-    """`confirm`, `wait 1 min`, `decide restart`."""
+    """Return a step's label, such as `confirm`, `wait 1 min` or `decide restart`."""
     kind = str(step.get("kind", ""))
     if kind == "wait":
         return f"wait {spelled(float(step.get('wait_s') or 0))}"

@@ -29,7 +29,7 @@ def show_scaling(screen: Screen, body: core.Explanation, now: Any) -> None:
         screen.line(f'Line: autoscale: "{line["line"]}" stands for scaling: {block}', indent=6)
     if scaling:
         for signal in scaling["signals"]:
-            screen.line(f"Load: {_signal(signal)}", indent=6)
+            screen.line(f"Load: {_describe_signal(signal)}", indent=6)
         screen.line(f"  {_outcome(scaling)}", indent=8)
         if scaling.get("streak") and scaling.get("needed"):
             screen.line(f"  {_in_a_row(scaling)}", indent=8)
@@ -60,7 +60,7 @@ def _in_a_row(scaling: Evaluation) -> str:
     return f"{samples} of {needed} consecutive samples point {scaling['streak']}"
 
 
-def _signal(signal: Item) -> str:
+def _describe_signal(signal: Item) -> str:
     target = f"target {amount(signal['target'])} a replica"
     if signal.get("value") is None:
         return f"{signal['signal']}: no usable sample ({signal.get('reason')}); {target}"
@@ -79,28 +79,28 @@ _TIMES_MAX = 5  # budget uses shown, newest first, to fit one line
 def show_explanation(screen: Screen, body: core.Explanation, words: Words, names: Mapping[str, str] = {}) -> None:
     """Print an explanation. `words` rewrites the "fleetwarden …" commands in a message so that they can be pasted."""
     now = parsed(body.get("at"))
-    _situation(screen, body, now)
+    _show_observed_and_desired(screen, body, now)
     show_scaling(screen, body, now)
     proposed = body.get("proposed")
     decision = body.get("decision")
     if proposed:
-        _proposal(screen, body, now, names)
+        _show_proposal(screen, body, now, names)
     else:
         reason = localised(named(body.get("reason") or "", names), now)
         screen.line(f"Nothing {'else ' * bool(body.get('approval'))}is proposed: {reason}.", indent=2)
         if decision:
-            _past(screen, body, now, names)
-    _matching_rules(screen, body)
+            _show_last_decision(screen, body, now, names)
+    _show_matching_rules(screen, body)
     for note in (*(body.get("notes") or ()), *(each["text"] for each in body.get("concerns") or ())):
         screen.line(words(localised(named(str(note), names), now)), indent=2)
     _conditions(screen, body, words, now)
-    _follow(screen, body, words, now)
+    _show_follow_up_commands(screen, body, words, now)
     if commands := help_commands(body.get("reason"), *(body.get("notes") or ())):
         screen.line(f"Help: {words(commands)}", indent=2)
 
 
-def _matching_rules(screen: Screen, body: core.Explanation) -> None:
-    """A single rule has been shown already."""
+def _show_matching_rules(screen: Screen, body: core.Explanation) -> None:
+    """Print the rules that match now, if there are several. A single rule has been shown already."""
     if len(rules := body.get("rules") or ()) > 1:
         screen.line("Rules that match now:", indent=2)
         for each in rules:
@@ -108,7 +108,7 @@ def _matching_rules(screen: Screen, body: core.Explanation) -> None:
             screen.line(f"    {each['role']} for {each['kind']}: {each['why']}", indent=6)
 
 
-def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:
+def _show_observed_and_desired(screen: Screen, body: core.Explanation, now: Any) -> None:
     name, observed, desired = body["service"], body.get("observed"), body["desired"]
     if not observed:
         screen.line(f"{name}: no observation, so its state is unknown and no action is taken", indent=2)
@@ -131,7 +131,7 @@ def _situation(screen: Screen, body: core.Explanation, now: Any) -> None:
         screen.line(f"Work in progress: {', '.join(work[:20])}.", indent=2)
 
 
-def _proposal(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:
+def _show_proposal(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:
     proposed, decision, ruling = body["proposed"] or {}, body.get("decision"), body.get("now") or {}
     action = named(asked_for({**proposed, "target": body["service"]}), names)
     verdict = verdict_word(body.get("verdict"))
@@ -148,11 +148,11 @@ def _proposal(screen: Screen, body: core.Explanation, now: Any, names: Names) ->
         screen.line(f"  {label:<9} {text}", indent=12)
     if decision:
         screen.line(f"Decision {_stamp(decision, now)}: {verdict_word(decision['verdict'])}.", indent=2)
-        _evidence(screen, body, now)
+        _show_evidence(screen, body, now)
 
 
-def _past(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:
-    """The last decision, where nothing is proposed now."""
+def _show_last_decision(screen: Screen, body: core.Explanation, now: Any, names: Names) -> None:
+    """Print the last decision, for a service for which nothing is proposed now."""
     decision = body["decision"] or {}
     action = named(asked_for({**decision, "target": body["service"]}), names)
     screen.line(f"Last decision {_stamp(decision, now)}, {action}: {verdict_word(decision['verdict'])}.", indent=2)
@@ -163,7 +163,7 @@ def _past(screen: Screen, body: core.Explanation, now: Any, names: Names) -> Non
     for label, text in limit_rows(numbers, str(decision.get("code")), now, past=True):
         screen.line(f"  {label:<9} {text}", indent=12)
     screen.line(f"  {'because':<9} {localised(str(decision.get('reason') or ''), now)}", indent=12)
-    _evidence(screen, body, now)
+    _show_evidence(screen, body, now)
 
 
 def _stamp(decision: Item, now: Any) -> str:
@@ -176,7 +176,7 @@ def _rule(screen: Screen, where: object, rule: object) -> None:
         screen.line(f"  {'rule':<9} {text}", indent=12)
 
 
-def _evidence(screen: Screen, body: core.Explanation, now: Any) -> None:
+def _show_evidence(screen: Screen, body: core.Explanation, now: Any) -> None:
     for entry in body.get("evidence") or ():
         if not str(entry.get("what", "")).startswith("evidence of"):
             continue
@@ -196,7 +196,7 @@ def limit_rows(numbers: Item, code: str, now: Any, *, past: bool = False) -> lis
     rows = []
     rate, blast, window = numbers.get("rate"), numbers.get("blast"), numbers.get("window")
     if isinstance(rate, Mapping):
-        rows.append(("budget", _rate_words(rate, now, past=past)))
+        rows.append(("budget", _describe_rate_limit(rate, now, past=past)))
     if isinstance(blast, Mapping):
         others = ", ".join(map(str, blast.get("other_targets") or ()))
         text = f"{blast.get('targets')} of at most {blast.get('max')} targets within {blast.get('window_s')} s"
@@ -219,7 +219,7 @@ def limit_rows(numbers: Item, code: str, now: Any, *, past: bool = False) -> lis
     return rows
 
 
-def _rate_words(rate: Item, now: Any, *, past: bool) -> str:
+def _describe_rate_limit(rate: Item, now: Any, *, past: bool) -> str:
     limit, used = rate.get("max"), rate.get("used")
     text = f"{used} of {limit} used{' before it' if past else ''} in {rate.get('window_s')} s"
     if not past and isinstance(limit, int) and isinstance(used, int) and used < limit:
@@ -247,7 +247,7 @@ def _conditions(screen: Screen, body: core.Explanation, words: Words, now: Any) 
         screen.line(f"{when}: {'; or '.join(conditions)}.", indent=2)
 
 
-def _follow(screen: Screen, body: core.Explanation, words: Words, now: Any) -> None:
+def _show_follow_up_commands(screen: Screen, body: core.Explanation, words: Words, now: Any) -> None:
     """Suggest follow-up commands."""
     waiting, opened, done = body.get("approval"), body.get("open_action"), body.get("last_action")
     if waiting:

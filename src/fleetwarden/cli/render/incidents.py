@@ -29,13 +29,13 @@ def show_incidents(screen: Screen, items: Sequence[Item], now: datetime | None) 
 
 
 def show_open(screen: Screen, items: Sequence[Item], command: Callable[[str], str]) -> None:
-    """The lines of `status` for the incidents that have not recovered."""
+    """Print a line of `status` for each incident that has not recovered."""
     for each in (each for each in items if each["state"] == "open"):
         screen.line(f"! {_summary(each)} ({command('incidents show ' + each['id'])})", indent=2, tone="bad")
 
 
 def show_incident(screen: Screen, incident: Item, now: datetime | None, words: Callable[[object], str]) -> None:
-    """`words` adapts the commands in a text to this invocation."""
+    """Print an incident in full. `words` adapts the commands in a text to this invocation."""
     screen.line(incident["title"], indent=2, tone=_TONES[incident["state"]])
     ended = f", resolved {zoned(incident['resolved_at'], now)}" if incident["resolved_at"] else ""
     facts = {

@@ -28,7 +28,7 @@ def override_words(item: overrides.ServiceOverride, now: Any) -> str:
 
 
 def show_overrides(screen: Screen, items: Sequence[overrides.ServiceOverride], now: Any) -> None:
-    """A page of overrides."""
+    """Print a page of overrides as a table."""
     if not items:
         screen.line("no active overrides")
         return
@@ -77,7 +77,7 @@ def show_plan(screen: Screen, body: overrides.Plan) -> None:
 
 
 def show_history(screen: Screen, body: overrides.History, now: Any) -> None:
-    """One service's timeline."""
+    """Print a service's history as a table."""
     items = body.get("items") or []
     if not items:
         screen.line(f"nothing is on record of {body['service']}")

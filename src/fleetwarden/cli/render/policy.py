@@ -21,7 +21,7 @@ class Basis(Enum):
 
 
 def show_explained(call: Call, body: Mapping[str, Any], basis: Basis) -> None:
-    """The ruling first, then every rule that matches, the deciding one first. `body` is an `ExplainedRuling`."""
+    """Print an `ExplainedRuling`: the ruling, then every matching rule, with the deciding rule first."""
     if call.as_json:
         call.show_json(body)
         return
@@ -78,7 +78,7 @@ def _value(limit: Any) -> str:
 
 
 def show_tried(call: Call, tried: Tried) -> None:
-    """Each case that failed as FILE:LINE, then how many there were."""
+    """Print the result of `policy test`: each failed case as FILE:LINE, then the counts."""
     count = len(tried.passed) + len(tried.failed)
     if call.as_json:
         failed, warnings = (

@@ -25,7 +25,7 @@ class Layout(NamedTuple):
     empty: str
 
 
-def _decision(item: core.Decision, now: Any) -> Sequence[object]:
+def _decision_row(item: core.Decision, now: Any) -> Sequence[object]:
     reason = localised(str(item.get("reason") or ""), now)
     return (
         item["id"],
@@ -60,7 +60,7 @@ def _work(item: core.Work, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), subject, status_word(item["state"]), tries, localised(str(detail), now)
 
 
-def _message(item: notifications.Sent, now: Any) -> Sequence[object]:
+def _message_row(item: notifications.Sent, now: Any) -> Sequence[object]:
     summary = item["lines"][0]["summary"] if item["lines"] else ""
     detail = summary + (f" (and {item['notices'] - 1} more)" if item["notices"] > 1 else "")
     if item.get("error"):
@@ -71,7 +71,7 @@ def _message(item: notifications.Sent, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), item["target"], state, item["attempts"], localised(detail, now)
 
 
-def _report(item: Item, now: Any) -> Sequence[object]:
+def _report_row(item: Item, now: Any) -> Sequence[object]:
     counts = ("proposed", "waiting", "deferred", "drained", "expired")
     parts = [f"{item[name]} {name}" for name in counts if item.get(name)]
     for name in ("prepared", "queued", "denied", "problems"):
@@ -94,7 +94,7 @@ def _foreign_change(item: overrides.ForeignChange, now: Any) -> Sequence[object]
     return item["id"], shown(item["at"], now), change, f"{item['state']}{until}", item.get("writer") or "–", detail
 
 
-def _intent(item: autoscaling.Intent, now: Any) -> Sequence[object]:
+def _intent_row(item: autoscaling.Intent, now: Any) -> Sequence[object]:
     change = f"{item['service']} {item['observed']} → {item['desired']}"
     actor = "a person" if item["operation"] == "override" else item["decision_id"]
     detail = localised(str(item.get("note") or ""), now)
@@ -103,7 +103,7 @@ def _intent(item: autoscaling.Intent, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), f"{change} (revision {item['revision']})", state, actor, detail
 
 
-def _event(item: events.Event, now: Any) -> Sequence[object]:
+def _event_row(item: events.Event, now: Any) -> Sequence[object]:
     subject = item.get("service") or f"{item['subject']} (no service)"
     classified = item["state"] == "firing" and item["class"] not in ("none", item["status"])
     detail = f"{item['status']}, {item['class']}" if classified else item["status"]
@@ -111,7 +111,7 @@ def _event(item: events.Event, now: Any) -> Sequence[object]:
     return item["id"], shown(item["at"], now), item["severity"], subject, detail, item["source"], then, item["summary"]
 
 
-def _watch(item: rollouts.Watch, now: Any) -> Sequence[object]:
+def _watch_row(item: rollouts.Watch, now: Any) -> Sequence[object]:
     version = f" {item['version']}" if item.get("version") else ""
     after = f"{item['action_id']} ({item['kind']})" if item.get("action_id") else str(item["kind"])
     detail = item.get("follow_up") or item.get("reason") or f"until {shown(item['deadline'], now)}"
@@ -129,29 +129,31 @@ def _quarantine(item: rollouts.Quarantine, now: Any) -> Sequence[object]:
 LAYOUTS: Mapping[str, Layout] = {
     "events": Layout(
         ("ID", "TIME", "SEVERITY", "SERVICE", "STATUS", "SOURCE", "REMEDIATION", "SUMMARY"),
-        _event,
+        _event_row,
         "no event on record",
     ),
-    "intents": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "NOTE"), _intent, "no scale intent on record"),
+    "intents": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "NOTE"), _intent_row, "no scale intent on record"),
     "decisions": Layout(
-        ("ID", "TIME", "CHANGE", "VERDICT", "REQUESTER", "RESULT", "REASON"), _decision, "no decision on record"
+        ("ID", "TIME", "CHANGE", "VERDICT", "REQUESTER", "RESULT", "REASON"), _decision_row, "no decision on record"
     ),
     "executions": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _execution, "nothing was executed"),
     "actions": Layout(("ID", "TIME", "CHANGE", "STATE", "DECISION", "DETAIL"), _action, "no action on record"),
-    "watches": Layout(("ID", "TIME", "SERVICE", "AFTER", "STATUS", "PROBES", "RESULT"), _watch, "no watch on record"),
+    "watches": Layout(
+        ("ID", "TIME", "SERVICE", "AFTER", "STATUS", "PROBES", "RESULT"), _watch_row, "no watch on record"
+    ),
     "quarantines": Layout(
         ("ID", "TIME", "VERSION", "STATE", "WATCH", "REASON"), _quarantine, "nothing is in quarantine"
     ),
     "work": Layout(("ID", "TIME", "TASK", "STATE", "ATTEMPTS", "DETAIL"), _work, "no work on record"),
-    "reports": Layout(("ID", "TIME", "KIND", "STATUS", "SUMMARY"), _report, "no report yet"),
+    "reports": Layout(("ID", "TIME", "KIND", "STATUS", "SUMMARY"), _report_row, "no report yet"),
     "foreign": Layout(("ID", "TIME", "CHANGE", "STATE", "SET BY", "NOTE"), _foreign_change, "no drift on record"),
-    "messages": Layout(("ID", "TIME", "TARGET", "STATE", "ATTEMPTS", "SUMMARY"), _message, "no message on record"),
+    "messages": Layout(("ID", "TIME", "TARGET", "STATE", "ATTEMPTS", "SUMMARY"), _message_row, "no message on record"),
     "journal": Layout(("ID", "TIME", "SEVERITY", "TOPIC", "ACTOR", "SUMMARY"), _journal, "the journal is empty"),
 }
 
 
 def show_list(screen: Screen, topic: str, body: Item, now: Any, *, more: Callable[[object], str]) -> None:
-    """A page of a list.  `more` makes the command that shows the next page from its cursor."""
+    """Print a page of a list. `more` makes the command that shows the next page from its cursor."""
     layout = LAYOUTS[topic]
     items = body.get("items") or []
     if not items:
@@ -166,14 +168,14 @@ def show_record(screen: Screen, item: Item, now: Any) -> None:
     """Print all fields of a record, followed by its captured evidence or remediation log."""
     own = {key: value for key, value in item.items() if key not in ("captured", "remediation_log", "history")}
     history = item.get("history")
-    _values(screen, own if history == [own] else {**own, "history": history}, now, 0)  # no duplicate
+    _show_fields(screen, own if history == [own] else {**own, "history": history}, now, 0)  # no duplicate
     if item.get("remediation_log"):
         show_log(screen, item["remediation_log"], now)
     if item.get("captured"):
         show_captured(screen, item["captured"], now)
 
 
-def _values(screen: Screen, item: Item, now: Any, depth: int) -> None:
+def _show_fields(screen: Screen, item: Item, now: Any, depth: int) -> None:
     fields = {key: value for key, value in item.items() if value is not None and value not in ("", [], {})}
     width = max((len(_label(key)) for key in fields), default=0)
     for key, value in fields.items():
@@ -181,7 +183,7 @@ def _values(screen: Screen, item: Item, now: Any, depth: int) -> None:
         below = 2 * depth + width + 2
         if isinstance(value, Mapping):
             screen.line(label)
-            _values(screen, value, now, depth + 1)
+            _show_fields(screen, value, now, depth + 1)
         elif isinstance(value, list) and any(isinstance(element, Mapping) for element in value):
             screen.line(label)
             for element in value:
@@ -211,7 +213,7 @@ def _listed(screen: Screen, item: Any, now: Any, depth: int) -> None:
         screen.line(" " * (2 * depth) + line, indent=2 * depth + 2)
         return
     screen.line(" " * (2 * depth) + "-")
-    _values(screen, item, now, depth + 1)
+    _show_fields(screen, item, now, depth + 1)
 
 
 def _label(key: str) -> str:

@@ -12,10 +12,10 @@ def show_readings(screen: Screen, items: Sequence[Mapping[str, Any]]) -> None:
     if not items:
         screen.line("no service scales on a signal, and signals.yml declares none for one")
         return
-    screen.table(HEAD, [_row(item) for item in items])
+    screen.table(HEAD, [_reading_row(item) for item in items])
 
 
-def _row(reading: Mapping[str, Any]) -> list[object]:
+def _reading_row(reading: Mapping[str, Any]) -> list[object]:
     value = "no data" if reading["value"] is None else f"{reading['value']:g}"
     age = "–" if reading.get("age_s") is None else f"{reading['age_s']:.1f} s"
     detail = f"{reading['fault']}: {reading['reason']}" if reading["fault"] else reading.get("aggregation") or ""

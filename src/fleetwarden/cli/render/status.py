@@ -43,7 +43,7 @@ def show_status(screen: Screen, body: core.Status) -> None:
     if body.get("freeze_file"):
         screen.line(f"  frozen by the file {body['freeze_file']}, until it is removed", indent=4, tone="warn")
     services = body.get("services") or []
-    head, rows = HEAD, [_row(service, now) for service in services]
+    head, rows = HEAD, [_service_row(service, now) for service in services]
     if len({service.get("host") for service in services} - {None}) > 1:
         head = (HEAD[0], "HOST", *HEAD[1:])
         rows = [
@@ -69,7 +69,7 @@ def first_line(body: core.Status) -> str:
     since = body.get("last_pass_s")
     if body.get("reconciler") == "on":
         parts.append("no pass yet" if since is None else f"last pass {spelled(float(since))} ago")
-    parts.append(_frozen(body))
+    parts.append(_describe_freezes(body))
     if body.get("health") != "healthy":
         parts.append(f"health {body.get('health')}")
     waiting, unknown = int(body.get("approvals_waiting") or 0), int(body.get("outcome_unknown") or 0)
@@ -80,7 +80,7 @@ def first_line(body: core.Status) -> str:
     return " · ".join(parts)
 
 
-def _frozen(body: core.Status) -> str:
+def _describe_freezes(body: core.Status) -> str:
     """Summarise freezes, distinguishing a fleet-wide freeze from scoped ones."""
     freezes = body.get("freezes") or ()
     if body.get("freeze_file") or any(freeze.get("scope") == "all" for freeze in freezes):
@@ -89,7 +89,7 @@ def _frozen(body: core.Status) -> str:
     return f"FROZEN in part: {', '.join(parts)}" if parts else "nothing frozen"
 
 
-def _row(item: core.Service, now: Any) -> list[str]:
+def _service_row(item: core.Service, now: Any) -> list[str]:
     observed = item["observed"]
     wanted = item["desired"]["replicas"] if item["desired"]["state"] == "running" else 0
     return [
@@ -142,9 +142,9 @@ def _warnings(body: core.Status) -> list[str]:
 
 
 def show_one(screen: Screen, item: core.Service) -> None:
-    """One service with its instances."""
+    """Print one service's status with its instances."""
     now = parsed(item.get("at"))
-    screen.table(HEAD, [_row(item, now)], tones=TONES)
+    screen.table(HEAD, [_service_row(item, now)], tones=TONES)
     rows = [
         [
             f"#{instance['id']}",

@@ -24,7 +24,7 @@ _WILL_NOT_MOVE = frozenset({"host_silent", "denied", "repeated", "refused", "obs
 
 
 def show_banner(screen: Screen, body: core.Status) -> None:
-    """The first line: version, store, what may act, which policy."""
+    """Print the banner (version, store, what may act, policy), then freezes and warnings."""
     acting = acting_on(body) or "nothing (dry run)"
     policy = body["policy"]
     parts = [
@@ -78,7 +78,7 @@ def outcome_of(item: core.Service, command: Command, *, began: object = None) ->
     ready = f"{item['ready']} of {wanted} ready" if observed else "not observed"
     waiting = item.get("approval")
     if observed and item["ready"] >= wanted and not (stopped and observed["existing"]):
-        return "✓", "stopped" if stopped else ready, version, _how(item, now, parsed(began))
+        return "✓", "stopped" if stopped else ready, version, _describe_own_action(item, now, parsed(began))
     if waiting and waiting["status"] == "pending":
         grant = command(f"approvals grant {waiting['short_id']}")
         return "?", ready, version, f"{act(waiting['kind'])} waits for approval {waiting['short_id']}:  {grant}"
@@ -88,7 +88,7 @@ def outcome_of(item: core.Service, command: Command, *, began: object = None) ->
     return mark, ready, version, localised(str(item["reason"]), now)
 
 
-def _how(item: core.Service, now: Any, began: Any) -> str:
+def _describe_own_action(item: core.Service, now: Any, began: Any) -> str:
     """Describe this plane's action on the service, if any, and the rule that allowed it."""
     decision, done = item.get("last_decision"), item.get("last_action")
     at = parsed(done["at"]) if done else None
@@ -101,7 +101,7 @@ def _how(item: core.Service, now: Any, began: Any) -> str:
 
 
 def show_outcome(screen: Screen, item: core.Service, command: Command, *, width: int, began: object = None) -> None:
-    """One line a service; `width` is that of the longest name."""
+    """Print one service's line of `up`. `width` is the length of the longest name."""
     mark, ready, version, detail = outcome_of(item, command, began=began)
     tone = {"✓": "good", "✗": "bad", "?": "warn", "…": "warn"}.get(mark, "quiet")
     head = f"{screen.tone(mark, tone)} {item['name']!s:<{width}}  {ready:<14} {version:<5}  "
@@ -115,14 +115,14 @@ def show_console(screen: Screen, message: str) -> None:
 
 def show_tries(screen: Screen, services: Sequence[core.Service], command: Command) -> None:
     """Suggest five commands suited to the fleet's current state."""
-    tries = _tries(services, command)
+    tries = _suggested_commands(services, command)
     width = max(len(line) for line, _ in tries)
     for number, (typed, description) in enumerate(tries):
         label = "Try:" if number == 0 else ""
         screen.continued(f"{label:<5} {typed:<{width}}  ", description, indent=8 + width)
 
 
-def _tries(services: Sequence[core.Service], command: Command) -> list[tuple[str, str]]:
+def _suggested_commands(services: Sequence[core.Service], command: Command) -> list[tuple[str, str]]:
     by_size = sorted(services, key=lambda service: -len(service.get("instances") or ()))
     running = [
         (service["name"], replica["id"])

@@ -18,7 +18,7 @@ ALIKE_MAX = 5  # more services with one reason share a line
 
 
 def show_updates(screen: Screen, body: Item, now: datetime | None, words: Callable[[object], str]) -> None:
-    """`words` adapts the commands in a text to this invocation."""
+    """Print the services' update status. `words` adapts the commands in a text to this invocation."""
     items = body["items"]
     if not items:
         screen.line("no service follows a registry: add follow: digest, patch, minor or major to its entry")

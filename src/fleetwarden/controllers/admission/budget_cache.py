@@ -63,7 +63,7 @@ class BudgetCache:
         return _AccountUses(self._tx, accounts)
 
     def targets_at_most(self, request: ActionRequest, since: Micros) -> int:
-        """An upper bound of the targets in the request's wave."""
+        """Return an upper bound on the number of targets in the request's wave."""
         key = (request.kind, since, request.dry_run)
         if key not in self._at_most:
             self._at_most[key] = self._tx.decisions.targets_at_most(request.kind, since, dry_run=request.dry_run)

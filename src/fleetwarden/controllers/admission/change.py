@@ -40,13 +40,13 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
         history = tx.releases.of(service.name)
         target = stable(history, revision, service, restorable(tx, service, history, facts))
         if isinstance(target, Target):
-            revision, returns, quarantine = _as_it_ran(target.release.revision, request, service), True, ""
+            revision, returns, quarantine = _startable_revision(target.release.revision, request, service), True, ""
         elif not (service.quarantined or (kind == Kind.SCALE and facts.get("total"))):  # no deploy can reach it
             revision, quarantine = revisions.declared(service, service.version), ""
     elif kind == Kind.ROLLBACK and revision is not None:
         history = tx.releases.of(service.name)
         if DEFINITION not in request.params and (named := revision_named(history, revision.version, service)):
-            revision = _as_it_ran(named, request, service)
+            revision = _startable_revision(named, request, service)
             quarantine = service.quarantine_of(revision)
         present = any(known.revision.matches(revision) for known in revisions.known_from(facts))
         present = present or (revision.version == facts.get("version") and not revision.definition)
@@ -64,12 +64,12 @@ def change_of(tx: Tx, request: ActionRequest, service: Service) -> Change:
         request=request,
         effects=tuple(effects(request, before, after, returns=returns)),
         quarantine=quarantine,
-        irreversible=_irreversible(tx, request, service, before.revision, after.revision),
+        irreversible=_irreversible_reason(tx, request, service, before.revision, after.revision),
     )
 
 
-def _as_it_ran(revision: Revision, request: ActionRequest, service: Service) -> Revision:
-    """The revision itself if the substrate has it, or else its version as that can be started."""
+def _startable_revision(revision: Revision, request: ActionRequest, service: Service) -> Revision:
+    """Return the revision if the substrate has it, or else a startable revision of the same version."""
     facts = request.evidence.facts
     stored = any(each.stored and each.revision == revision for each in revisions.known_from(facts))
     exact = stored or (service.capabilities.adopts and revision.definition)
@@ -83,10 +83,13 @@ def _adds_it(request: ActionRequest, service: Service) -> bool:
     return request.kind != Kind.RESTART and revisions.starts_replicas(request)
 
 
-def _irreversible(
+def _irreversible_reason(
     tx: Tx, request: ActionRequest, service: Service, before: Revision | None, after: Revision | None
 ) -> str:
-    """Why the change enters or leaves an irreversible version, or "". The requester's word is not needed."""
+    """Return why the change enters or leaves an irreversible version, or "".
+
+    The requester does not need to declare the change irreversible.
+    """
     rollout = request.kind in ROLLOUTS
     if declared := irreversible_rollback(request.kind, service.name, reversible=service.rollout.reversible):
         return declared

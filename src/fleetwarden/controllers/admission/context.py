@@ -119,11 +119,11 @@ class PolicyContext:
     def evaluate(
         self, request: ActionRequest, *, approval: ActionApproval | None = None, exclude: int | None = None
     ) -> Ruling:
-        """The ruling of `decide`."""
+        """Return only the ruling from `decide`, without the completed request."""
         return self.decide(request, approval=approval, exclude=exclude)[1]
 
     def unapproved(self, request: ActionRequest, *, exclude: int | None = None) -> Ruling:
-        """The ruling without any approval, not even that of its application."""
+        """Return the request's ruling without any approval, not even that of its application."""
         return self._decide(request, None, exclude)[1]
 
     def decide(
@@ -157,9 +157,9 @@ class PolicyContext:
         )
 
     def forbidden_by_rule(self, request: ActionRequest) -> bool:
-        """Whatever its budgets, a freeze or the policy's defaults say."""
+        """Whether a rule forbids the request, regardless of budgets, freezes and the policy's defaults."""
         try:
-            rule = deciding_rule(self.configuration.policy, self._rules, request)
+            rule = deciding_rule(self.configuration.policy, self._override_rules, request)
         except Misconfigured:  # no step begins then
             return False
         return rule is not None and rule.tier is Tier.FORBIDDEN
@@ -171,7 +171,7 @@ class PolicyContext:
     def account(self, request: ActionRequest) -> str:
         """The caller whose own budgets the request belongs to, or "" for the shared ones."""
         try:
-            overrides = self._rules if request.is_manual else ()
+            overrides = self._override_rules if request.is_manual else ()
         except Misconfigured:  # every request is denied then
             overrides = ()
         return account_of(self.configuration.policy, overrides, request)
@@ -182,7 +182,7 @@ class PolicyContext:
         An unreadable override raises Misconfigured only for a caller with own rules, since a freeze must still work.
         """
         try:
-            overrides = self._rules
+            overrides = self._override_rules
         except Misconfigured:  # no action runs then
             if self.account(request):
                 raise
@@ -191,28 +191,34 @@ class PolicyContext:
 
         def decide(action: ActionRequest) -> Ruling:
             if command.destroys:
-                return self._any_rollback(action)
+                return self._generic_rollback_ruling(action)
             usual = policies.Situation()
             return policies.decide(policy, overrides, action, self.budgets, usual, self.tx.now())
 
         return decide_command(policy, overrides, command, request, decide, by_admin=by_admin)
 
-    def _any_rollback(self, request: ActionRequest) -> Ruling:
-        """The ruling that a rollback would get now, whichever version it returned to."""
+    def _generic_rollback_ruling(self, request: ActionRequest) -> Ruling:
+        """Return the ruling that a rollback would get now, regardless of its target version."""
         service = self.configuration.last_good_fleet.services.get(request.target)
         irreversible = "" if service is None else change_of(self.tx, request, service).irreversible
-        return self._own_kind(Change(request=request, irreversible=irreversible), frozenset(), None, 0)
+        return self._own_kind_ruling(Change(request=request, irreversible=irreversible), frozenset(), None, 0)
 
     def matching_rules(self, request: ActionRequest) -> Sequence[Considered]:
-        """Each rule that matches, with why it wins or loses. None if an unreadable override denies everything."""
+        """Return each rule that matches the request, with why it wins or loses.
+
+        The result is empty if an unreadable override denies everything.
+        """
         try:
-            overrides, situation = self._rules, self._situation(request)
+            overrides, situation = self._override_rules, self._situation(request)
         except Misconfigured:
             return ()
         return explain(self.configuration.policy, overrides, request, self.budgets, situation, self.tx.now()).considered
 
     def quorum(self, approval: ActionApproval, unwaived: Ruling) -> Needed:
-        """The approvers in force, given the ruling without the approval. If that names none, they are unchanged."""
+        """Return the approvers that the approval needs now, given the ruling without the approval.
+
+        If that ruling does not require approval, the approvers stay unchanged.
+        """
         if unwaived.verdict is not Verdict.QUEUE_APPROVAL:
             return approval.needed
         service = self.configuration.last_good_fleet.services.get(approval.request.target)
@@ -231,34 +237,36 @@ class PolicyContext:
         if change.quarantine:
             return request, self._refuse(request, Cause.QUARANTINE, "structure", change.quarantine, "quarantine")
         try:
-            ruling = self._every_kind(change, approval, exclude)
+            ruling = self._strictest_ruling(change, approval, exclude)
             if service is not None:
-                request, ruling = self._with_authors(change, ruling, approval, exclude)
+                request, ruling = self._apply_author_rules(change, ruling, approval, exclude)
         except Misconfigured as error:
             reason = f"a stored policy override cannot be read: {error}"
             return request, self._refuse(request, Cause.POLICY_ERROR, "error", reason, "internal error")
         if request.application and request.kind == Kind.DEPLOY and exclude is None:  # later, each answers for itself
-            ruling = self._other_members(ruling, request, frozenset(approval.waives if approval else ()))
+            ruling = self._apply_member_rulings(ruling, request, frozenset(approval.waives if approval else ()))
         if ruling.verdict is not Verdict.DENY and not stands_for_intent(request):  # an intent can wait for its window
             total = request.evidence.facts.get("total")
             fleet = self.configuration.last_good_fleet
             if refused := unit_refusal(self.tx, fleet, request, current=total if type(total) is int else 0):
                 return request, self._refuse(request, Cause.CONTRACT, refused.code, refused.reason, "scaling contract")
-        return request, ruling if ruling.allows else msgspec.structs.replace(ruling, block=self._block(request, ruling))
+        return request, ruling if ruling.allows else msgspec.structs.replace(
+            ruling, block=self._complete_block(request, ruling)
+        )
 
-    def _every_kind(self, change: Change, approval: ActionApproval | None, exclude: int | None) -> Ruling:
+    def _strictest_ruling(self, change: Change, approval: ActionApproval | None, exclude: int | None) -> Ruling:
         """The strictest ruling on the request's own kind and its implied ones. Raises Misconfigured."""
         request = change.request
         pending = self._pending(request, [request, *(effect.request for effect in change.effects)])
-        ruling = self._own_kind(change, frozenset(approval.waives if approval else ()), exclude, pending)
+        ruling = self._own_kind_ruling(change, frozenset(approval.waives if approval else ()), exclude, pending)
         if change.effects and ruling.verdict is not Verdict.DENY:
-            return self._other_kinds(ruling, change, approval, pending)
+            return self._apply_implied_rulings(ruling, change, approval, pending)
         return ruling
 
-    def _with_authors(
+    def _apply_author_rules(
         self, change: Change, ruling: Ruling, approval: ActionApproval | None, exclude: int | None
     ) -> tuple[ActionRequest, Ruling]:
-        """If a person's command has set the change off, name them as its requester and apply their rules too."""
+        """If a person's command caused the change, name them as its requester and apply their rules too."""
         request = change.request
         authors = authors_of(self.tx, request, [effect.request for effect in change.effects])
         if (requester := next(filter(None, authors), None)) is None:
@@ -272,7 +280,7 @@ class PolicyContext:
                 for effect, author in zip(change.effects, effect_authors, strict=True)
             ),
         )
-        theirs = self._every_kind(as_proposed, approval, exclude)
+        theirs = self._strictest_ruling(as_proposed, approval, exclude)
         if not theirs.allows:
             theirs = theirs.explained(after=f" (it follows from a command of {requester.person})")
         return requester.named_in(request), with_authors_ruling(ruling, theirs)
@@ -283,7 +291,9 @@ class PolicyContext:
         A request whose kind and target have an open approval adds none, so a lowered limit never voids one.
         """
         account, tx = self.account(request), self.tx
-        if not account or not any(pending_limit(self.configuration.policy, self._rules, each) for each in kinds):
+        if not account or not any(
+            pending_limit(self.configuration.policy, self._override_rules, each) for each in kinds
+        ):
             return 0
         for approval in self.ahead.open_approvals(request.target) or ():
             same_slot = approval.request.kind == request.kind and approval.status is ApprovalState.PENDING
@@ -295,8 +305,11 @@ class PolicyContext:
             for approval in tx.approvals.in_state(ApprovalState.PENDING)
         )
 
-    def _other_members(self, ruling: Ruling, request: ActionRequest, granted: frozenset[str]) -> Ruling:
-        """The first member of an application goes ahead only if all may."""
+    def _apply_member_rulings(self, ruling: Ruling, request: ActionRequest, granted: frozenset[str]) -> Ruling:
+        """Add the other members' rulings to that of an application's first member.
+
+        The first member goes ahead only if all members may.
+        """
         application, services = application_of(request), self.configuration.last_good_fleet.services
         if application is None or application.names[0] != request.target:
             return ruling
@@ -306,7 +319,9 @@ class PolicyContext:
             if count and member.name in services:
                 other = request_of_member(request, member, services[member.name])
                 other = other.with_fact(BY_APPROVER, BY_APPROVER in request.evidence.facts)
-                its = self._own_kind(Change(request=other), granted, None, 0, WithUses(self.budgets, uses[:count]))
+                its = self._own_kind_ruling(
+                    Change(request=other), granted, None, 0, WithUses(self.budgets, uses[:count])
+                )
                 if its.block is not None and its.code == "blast" and count >= its.numbers["blast"]["max"]:
                     its = msgspec.structs.replace(its, block=msgspec.structs.replace(its.block, until=None))
                 both = strictest(
@@ -320,7 +335,7 @@ class PolicyContext:
             ruling, reason=prose(f"it updates {', '.join(alike)} too" * bool(alike), ruling.reason)
         )
 
-    def _own_kind(
+    def _own_kind_ruling(
         self,
         change: Change,
         granted: frozenset[str],
@@ -340,16 +355,16 @@ class PolicyContext:
             else "",
         )
         budgets = budgets or self.budgets
-        ruling = self._walk(request, situation, budgets, granted, exclude)
+        ruling = self._run_policy_engine(request, situation, budgets, granted, exclude)
         if self._only_asks_its_requester(request, ruling):
             as_update = msgspec.structs.replace(request, source=Source.FOLLOW)
-            automatic = self._walk(as_update, situation, budgets, frozenset({"window"}), exclude)
+            automatic = self._run_policy_engine(as_update, situation, budgets, frozenset({"window"}), exclude)
             ruling = automatic if automatic.allows else ruling
         if ruling.code == "rate" and request.kind == Kind.RESTART and request.revision is not None:
             budgets = self._without_failed_revisions(request)
-            ruling = self._walk(request, situation, budgets, granted, exclude)
+            ruling = self._run_policy_engine(request, situation, budgets, granted, exclude)
         if granted and "blast" in ruling.queued_by and self._only_approvals_exceed(request, ruling):
-            return self._walk(request, situation, budgets, granted | {"blast"}, exclude)
+            return self._run_policy_engine(request, situation, budgets, granted | {"blast"}, exclude)
         return ruling
 
     def _only_asks_its_requester(self, request: ActionRequest, ruling: Ruling) -> bool:
@@ -362,8 +377,13 @@ class PolicyContext:
         needed = needed_for(ruling.approvers, "" if service is None else service.owner)
         return self.configuration.policy.options.allow_self_approval and needed == Needed()
 
-    def _other_kinds(self, ruling: Ruling, change: Change, approval: ActionApproval | None, pending: int) -> Ruling:
-        """An approval covers only the kinds that the request implied when it was made."""
+    def _apply_implied_rulings(
+        self, ruling: Ruling, change: Change, approval: ActionApproval | None, pending: int
+    ) -> Ruling:
+        """Combine the ruling with those of the request's implied kinds, keeping the strictest.
+
+        An approval covers only the kinds that the request implied when the approval was requested.
+        """
         numbers = {} if approval is None else self.tx.decisions.get(approval.decision_seq).numbers
         approved = {*numbers.get(IMPLIES, ()), numbers.get(IMPLIED_KIND)}
         request, effects, judged = change.request, change.effects, []
@@ -373,9 +393,9 @@ class PolicyContext:
             waives |= frozenset(approval.waives if approval is not None and other.kind in approved else ())
             # The circuit breaker checks only the main kind.
             situation = msgspec.structs.replace(self._situation(other), storm="", pending=pending)
-            implied = self._walk(other, situation, self.budgets, waives, None)
+            implied = self._run_policy_engine(other, situation, self.budgets, waives, None)
             if waives and "blast" in implied.queued_by and approval and self._only_approvals_exceed(other, implied):
-                implied = self._walk(other, situation, self.budgets, waives | {"blast"}, None)
+                implied = self._run_policy_engine(other, situation, self.budgets, waives | {"blast"}, None)
             ruling = strictest(ruling, implied, effect)
             judged += [] if effect.exemption is Exemption.EVERY_APPROVAL else [(other, implied)]
         held = ruling.verdict is Verdict.DENY and ruling.numbers.get(IMPLIED_KIND) in (Kind.DEPLOY, Kind.SCALE)
@@ -385,7 +405,7 @@ class PolicyContext:
         kinds = [str(effect.request.kind) for effect in effects]
         return msgspec.structs.replace(ruling, implied=tuple(judged), numbers={**ruling.numbers, IMPLIES: kinds})
 
-    def _walk(
+    def _run_policy_engine(
         self,
         request: ActionRequest,
         situation: policies.Situation,
@@ -395,7 +415,7 @@ class PolicyContext:
     ) -> Ruling:
         return policies.decide(
             self.configuration.policy,
-            self._rules,
+            self._override_rules,
             request,
             budgets,
             situation,
@@ -406,7 +426,7 @@ class PolicyContext:
         )
 
     def _without_failed_revisions(self, request: ActionRequest) -> BudgetLedger:
-        """Restarts that were spent on another revision, which failed, do not count against this one."""
+        """Return the budgets without the restarts that were spent on another revision, which failed."""
         failed = [
             each
             for each in failed_revisions(self.tx, request.target)
@@ -442,7 +462,7 @@ class PolicyContext:
         ruling, account = policies.refuse(self.configuration.policy, code, reason, rule=rule), self.account(request)
         return msgspec.structs.replace(ruling, block=block, numbers={ACCOUNT: account} if account else {})
 
-    def _block(self, request: ActionRequest, ruling: Ruling) -> Block:
+    def _complete_block(self, request: ActionRequest, ruling: Ruling) -> Block:
         """Complete the engine's block with the freeze that causes it, which only the store knows."""
         assert ruling.block is not None
         block = msgspec.structs.replace(
@@ -464,7 +484,7 @@ class PolicyContext:
         return msgspec.structs.replace(block, ref=" && ".join(commands))
 
     @cached_property
-    def _rules(self) -> Sequence[Rule]:
+    def _override_rules(self) -> Sequence[Rule]:
         """The active policy overrides. Raises Misconfigured if one is invalid."""
         stored = [
             read_override(override.id, override.rule, active=override.active) for override in self.tx.overrides.all()
@@ -494,15 +514,15 @@ class PolicyContext:
             freezes=descriptions,
             freeze_file=self._freeze_file,
             storm=self._storm(request),
-            unverified=self._unverified(request) if request.kind == Kind.DEPLOY else "",
+            unverified=self._unverified_reason(request) if request.kind == Kind.DEPLOY else "",
         )
 
-    def _unverified(self, request: ActionRequest) -> str:
-        """The first `verified_on` of the rules that bind that a deploy does not meet, or ""."""
+    def _unverified_reason(self, request: ActionRequest) -> str:
+        """Return why a deploy fails the first unmet `verified_on` of the rules that apply, or ""."""
         policy, services = self.configuration.policy, self.configuration.last_good_fleet.services
         version = str(request.params.get("version") or request.params.get("image") or "")
         service = services.get(request.target) or Service(name=request.target)
-        for rule in verification_rules(policy, self._rules, request):
+        for rule in verification_rules(policy, self._override_rules, request):
             required = rule.verified_on
             if required and (reason := unverified(self.tx, required, service, version, services.values())):
                 return f"{reason} ({rule.where})"

@@ -97,10 +97,14 @@ class DriftDetector:
         """
 
         def due(tx: Tx) -> list[str] | None:
-            removed, restored = self._block_edits(tx, configuration, seen)
+            removed, restored = self._scaling_block_edits(tx, configuration, seen)
             names = [finding.service.name for finding in self._find(tx, configuration, seen)]
             names += [service.name for service, _ in removed]
-            outdated_drift = (*restored, *_undone(tx, configuration, seen), *_restarted_stops(tx, configuration, seen))
+            outdated_drift = (
+                *restored,
+                *_undone_version_drifts(tx, configuration, seen),
+                *_restarted_stops(tx, configuration, seen),
+            )
             names += [drift.service for drift in outdated_drift]
             return names if names or outdated(tx, configuration.fleet, covered_by(fence)) else None
 
@@ -133,27 +137,27 @@ class DriftDetector:
         return effective_configuration(tx, configuration)
 
     def judge(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
-        """Like `run`, in the caller's transaction."""
-        undone = _undone(tx, configuration, seen)
+        """Detect and record drift like `run`, but in the caller's transaction."""
+        undone = _undone_version_drifts(tx, configuration, seen)
         for drift in undone:
-            _end(tx, drift, ForeignState.REPLACED, "the earlier version runs again")
+            _end_and_journal(tx, drift, ForeignState.REPLACED, "the earlier version runs again")
         stops = _restarted_stops(tx, configuration, seen)
         for drift in stops:
-            _end(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
+            _end_and_journal(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
         found = self._find(tx, effective_configuration(tx, configuration, list(seen)), seen)
         for finding in found:
             tx.baselines.put(finding.baseline)
             if finding.resumed:
                 _resumed(tx, finding.service.name)
             if finding.changes:
-                self._record(tx, finding)
+                self._record_drift(tx, finding)
         changed = sum(len(finding.changes) + finding.resumed for finding in found)
         return changed + len(undone) + len(stops) + self._hold_counts(tx, configuration, seen)
 
-    def _block_edits(
+    def _scaling_block_edits(
         self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]
     ) -> tuple[list[tuple[Service, ScalingBlock]], list[ForeignChange]]:
-        """Services whose scaling block has just been removed, and the holds of those whose block is back."""
+        """Return the services whose scaling block was just removed, and the holds whose block is back."""
         services = configuration.fleet.services
         removed = [
             (service, block)
@@ -170,10 +174,13 @@ class DriftDetector:
         return removed, [hold for hold in held if services[hold.service].scaling]
 
     def _hold_counts(self, tx: Tx, configuration: Configuration, seen: Mapping[str, ObservedService]) -> int:
-        """Hold the count that a removed block left: for one cooldown, or indefinitely if the block was external."""
-        removed, restored = self._block_edits(tx, configuration, seen)
+        """Pin the replica count of each service whose scaling block was removed.
+
+        The hold lasts for one cooldown, or indefinitely if the block was external.
+        """
+        removed, restored = self._scaling_block_edits(tx, configuration, seen)
         for hold in restored:
-            _end(tx, hold, ForeignState.REPLACED, "its scaling block is back")
+            _end_and_journal(tx, hold, ForeignState.REPLACED, "its scaling block is back")
         for service, block in removed:
             tx.after_commit(partial(self._removals.__setitem__, service.name, block))
             observed, native = seen[service.name], block.controller_mode == NATIVE
@@ -213,7 +220,7 @@ class DriftDetector:
                 found.append(finding)
         return found
 
-    def _record(self, tx: Tx, finding: _Finding) -> None:
+    def _record_drift(self, tx: Tx, finding: _Finding) -> None:
         name = finding.service.name
         held = [drift for drift in tx.foreign.active() if drift.service == name and drift.status is ForeignState.HELD]
         autoscaled = finding.service.scaling is not None and finding.service.count_origin is None
@@ -228,7 +235,7 @@ class DriftDetector:
             if not agreed:
                 for old in held:
                     if old.field is change.field:
-                        _end(tx, old, ForeignState.REPLACED, "changed again outside fleetwarden")
+                        _end_and_journal(tx, old, ForeignState.REPLACED, "changed again outside fleetwarden")
             recorded = tx.foreign.add(
                 ForeignDraft(
                     service=name,
@@ -260,8 +267,8 @@ def _writer(observed: ObservedService, field: ForeignField) -> str:
     return observed.writer if separate is None else separate
 
 
-def _undone(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -> list[ForeignChange]:
-    """Held changes of the version after which the service runs the declared or adopted one again."""
+def _undone_version_drifts(tx: Tx, files: Configuration, seen: Mapping[str, ObservedService]) -> list[ForeignChange]:
+    """Return the held version drifts whose service runs the declared or adopted version again."""
     versions = [drift for drift in tx.foreign.active() if drift.field is ForeignField.VERSION]
     adopted = {drift.service: drift.after for drift in versions if drift.status is ForeignState.ADOPTED}
     return [
@@ -319,7 +326,7 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
         return None
     # In observe and dry-run modes all changes are external, so none is held.
     ours = before is not None and service.mode is Mode.LIVE
-    changes = _foreign(service, before, observed) if ours and before is not None else ()
+    changes = _drift_since_baseline(service, before, observed) if ours and before is not None else ()
     baseline = baseline_of(service, observed, before)
     if not changes and msgspec.structs.replace(baseline, at=0) == (
         Baseline(service=service.name) if before is None else msgspec.structs.replace(before, at=0)
@@ -336,7 +343,7 @@ def _compare(service: Service, observed: ObservedService, before: Baseline | Non
     )
 
 
-def _foreign(service: Service, before: Baseline, observed: ObservedService) -> tuple[Change, ...]:
+def _drift_since_baseline(service: Service, before: Baseline, observed: ObservedService) -> tuple[Change, ...]:
     """Drift since the baseline, except in fields that another controller owns or that are left as found."""
     starts_anew = service.scaling is not None and service.count_origin is None and _is_recreated(before, observed)
     ignored = {
@@ -353,10 +360,10 @@ def _is_recreated(before: Baseline, observed: ObservedService) -> bool:
 def _resumed(tx: Tx, name: str) -> None:
     for drift in tx.foreign.active():
         if drift.service == name and drift.field is ForeignField.STATE and drift.status is ForeignState.HELD:
-            _end(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
+            _end_and_journal(tx, drift, ForeignState.REPLACED, "started again outside fleetwarden")
 
 
-def _end(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
+def _end_and_journal(tx: Tx, change: ForeignChange, to: ForeignState, why: str) -> None:
     end_drift(tx, change, to, by=ACTOR, note=why)
     tx.journal.write(
         topic="foreign_change",
@@ -457,7 +464,7 @@ def drift_reason(tx: Tx, service: Service, observed: ObservedService) -> str | N
     before = tx.baselines.of(service.name)
     if before is None or service.capabilities.sole_writer or service.mode is not Mode.LIVE:
         return None
-    changes = _foreign(service, before, observed)
+    changes = _drift_since_baseline(service, before, observed)
     if not changes or tx.outbox.rollout_of(service.name) is not None:
         return None
     description = ", ".join(f"{change.field} {change.before} → {change.after}" for change in changes)

@@ -47,7 +47,7 @@ def escalate_for_approval(
             return Escalated(approval=known.id, reason=f"{known.id} already covers it")
     ruling = context.evaluate(request)
     if ruling.permanent:
-        _notify(tx, request, reason, ruling.reason)
+        _notify_operator_needed(tx, request, reason, ruling.reason)
         return Escalated(approval="", reason=ruling.reason)
     texts.keep(tx, configuration)
     queued = tuple(sorted({*ruling.queued_by, "tier"}))
@@ -63,7 +63,7 @@ def escalate_for_approval(
     return Escalated(approval=approval.id, reason=reason, fresh=True)
 
 
-def _notify(tx: Tx, request: ActionRequest, why: str, ruling: str) -> None:
+def _notify_operator_needed(tx: Tx, request: ActionRequest, why: str, ruling: str) -> None:
     notice = Notice(
         kind=NoticeKind.ESCALATION,
         reason=NoticeCode.ACTION_NEEDS_OPERATOR.of(action=act_of(request), why=why, ruling=ruling),

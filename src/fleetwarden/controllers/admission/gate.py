@@ -125,16 +125,18 @@ class Gate:
         """
         if not requests:
             return []
-        return self._store.transact("admit", self._admission(requests, fence, most, still, declared, deferred))
+        return self._store.transact(
+            "admit", self._admission_transaction(requests, fence, most, still, declared, deferred)
+        )
 
     def rehearse(self, requests: Sequence[ActionRequest], *, most: int | None = None) -> list[Admission]:
         """Preview `admit` by running its transaction and rolling it back.
 
         The returned decisions, records and approvals are not stored. Raises StoreUnavailable.
         """
-        return preview_transaction(self._store, self._admission(requests, None, most)) if requests else []
+        return preview_transaction(self._store, self._admission_transaction(requests, None, most)) if requests else []
 
-    def _admission(
+    def _admission_transaction(
         self,
         requests: Sequence[ActionRequest],
         fence: LeaseFence | None,
@@ -209,7 +211,7 @@ class Gate:
         context.budgets.note(draft)
         _notify_break_glass(tx, decision)
         if ruling.verdict is Verdict.QUEUE_APPROVAL:
-            return self._queue(tx, configuration, decision, ruling, waiting)
+            return self._queue_for_approval(tx, configuration, decision, ruling, waiting)
         _withdraw_unneeded(tx, waiting, decision, account)
         if request.kind not in ACTUATED_KINDS:
             return Admission(request=request, answer=AdmissionResult.ALLOWED, reason=ruling.reason, decision=decision)
@@ -249,7 +251,7 @@ class Gate:
             request=request, answer=AdmissionResult.REPEATED, reason=reason, decision=decision, block=ruling.block
         )
 
-    def _queue(
+    def _queue_for_approval(
         self,
         tx: Tx,
         configuration: Configuration,
@@ -300,7 +302,10 @@ class Gate:
 def precheck(
     context: PolicyContext, request: ActionRequest, declared: Service | None = None
 ) -> tuple[Subject, Block | None]:
-    """The gate's checks of a request, which write nothing. The subject has a ruling if they reached policy."""
+    """Run the gate's checks of a request without writing anything.
+
+    The returned subject has a ruling if the checks got as far as the policy.
+    """
     subject = Subject(request, declared=declared)
     return subject, first_block(
         context, subject, Stage.ADMIT if request.kind in ACTUATED_KINDS else Stage.ADMIT_EXTERNAL
@@ -384,7 +389,10 @@ def _open_approvals(tx: Tx, request: ActionRequest, ahead: ReadAhead) -> Sequenc
 
 
 def _withdraw_unneeded(tx: Tx, waiting: Sequence[ActionApproval], allowed: ActionDecision, account: str) -> None:
-    """Withdraw the approvals that an allowed request replaces. A caller with an `account` leaves others' changes."""
+    """Withdraw the approvals that an allowed request replaces.
+
+    A caller with an `account` does not withdraw other callers' approvals for a different change.
+    """
     for old in waiting:
         if account and old.digest != allowed.request_digest and callers.account_of_approval(tx, old) != account:
             continue
@@ -460,7 +468,10 @@ def charge(
 
 
 def _notify_of_approval(tx: Tx, approval: ActionApproval, decision: ActionDecision) -> None:
-    """Give one reason, and the action's purpose as its cause if a risk or a limit has taken its place."""
+    """Send the notification that an approval was requested.
+
+    It gives one reason. If that reason is a risk or a limit, the action's purpose is added as the cause.
+    """
     request = approval.request
     why = approval_obstacle(approval, decision) or request.reason
     reason = NoticeCode.APPROVAL_REQUESTED.of(

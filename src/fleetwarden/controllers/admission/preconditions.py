@@ -96,7 +96,7 @@ class Subject:
     ruling: Ruling | None = None  # set once policy has been evaluated
 
     def blocked(self, cause: Cause, reason: str | None, *, until: Micros | None = None, ref: str = "") -> Block | None:
-        """A block of this request, or None without a reason."""
+        """Return a block for this request, or None if `reason` is None."""
         if reason is None:
             return None
         request = self.request
@@ -132,7 +132,10 @@ def authorisation_current(context: PolicyContext, subject: Subject) -> Block | N
 
 
 def intent_current(context: PolicyContext, subject: Subject) -> Block | None:
-    """The latest revision is read in this transaction, with no gap before the fence."""
+    """Block the request unless it matches the service's latest scale intent, which must be accepted.
+
+    The latest revision is read in this transaction, with no gap before the fence.
+    """
     row, request = subject.intent, subject.request
     if row is None:
         return subject.blocked(Cause.OUTDATED, "it has no matching scale intent")
@@ -168,7 +171,11 @@ def declaration_current(context: PolicyContext, subject: Subject) -> Block | Non
 
 
 def deploy_current(context: PolicyContext, subject: Subject) -> Block | None:
-    """A rollback that ends during a pass looks like a version to deploy. Repairs do not wait for another pass."""
+    """Block a planned deploy whose declaration has changed since it was planned.
+
+    A rollback that ends during a pass looks like a version to deploy. Repairs are exempt, so that they do not wait for
+    another pass.
+    """
     planned = subject.request.kind == Kind.DEPLOY and subject.declared is not None
     return declaration_current(context, subject) if planned else None
 
@@ -214,7 +221,10 @@ def target_idle(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def intent_replaceable(context: PolicyContext, subject: Subject) -> Block | None:
-    """Like `target_idle`, but a new count may replace an authorised one that has not begun."""
+    """Block while the target has an open record, unless it is the intent's own and has not begun.
+
+    Unlike `target_idle`, this lets a new count replace an authorised count.
+    """
     record, latest = context.ahead.open_record(subject.request.target), subject.intent
     if record is None or (latest and latest.action_seq == record.seq and record.state is OutboxState.PREPARED):
         return None
@@ -222,7 +232,10 @@ def intent_replaceable(context: PolicyContext, subject: Subject) -> Block | None
 
 
 def rollout_allows(context: PolicyContext, subject: Subject) -> Block | None:
-    """No step is fenced while another record is open, so this need not be checked again at commit 1."""
+    """Block a request that may not proceed during the target's running rollout.
+
+    No step is fenced while another record is open, so this need not be checked again at commit 1.
+    """
     service = context.configuration.last_good_fleet.services.get(subject.request.target)
     running = None if service is None or not service.capabilities.stepped else context.ahead.rollout(service.name)
     if running is None or may_proceed(subject.request, running):
@@ -231,7 +244,7 @@ def rollout_allows(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def target_unreserved(context: PolicyContext, subject: Subject) -> Block | None:
-    """Another application's rollout may stop the target for its snapshot."""
+    """Block while another application's rollout has reserved the target, to stop it for a snapshot."""
     service = context.configuration.last_good_fleet.services.get(subject.request.target)
     if service is None or not (service.capabilities.stepped and service.capabilities.adopts):
         return None
@@ -260,6 +273,7 @@ def busy_with(record: OutboxRecord, kind: str) -> Block:
 
 
 def last_call_settled(context: PolicyContext, subject: Subject) -> Block | None:
+    """Block while the last call on the target may still take effect."""
     target, now = subject.request.target, context.tx.now()
     last = context.ahead.last_called(target)
     if last is None or last.horizon_at is None or not may_still_land(last, now):
@@ -269,6 +283,7 @@ def last_call_settled(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def evidence_fresh(context: PolicyContext, subject: Subject) -> Block | None:
+    """Block a request whose evidence is older than the last action on its target."""
     request = subject.request
     seen = request.evidence.observed_at
     last = None if seen is None else context.ahead.last_execution(request.target)
@@ -279,7 +294,10 @@ def evidence_fresh(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def dependencies_ready(context: PolicyContext, subject: Subject) -> Block | None:
-    """Manual requests are exempt, and an unobserved dependency does not block."""
+    """Block the request until the service's dependencies are ready.
+
+    Manual requests are exempt, and an unobserved dependency does not block.
+    """
     service = _service(context, subject)
     if service is None or not service.depends_on or subject.request.is_manual:
         return None
@@ -291,7 +309,10 @@ def dependencies_ready(context: PolicyContext, subject: Subject) -> Block | None
 
 
 def no_new_drift(context: PolicyContext, subject: Subject) -> Block | None:
-    """An intent is exempt: load decides its count, and `action_needed` compares that with the observed one."""
+    """Block an automatic request if the service shows new drift.
+
+    An intent is exempt: load decides its count, and `action_needed` compares that with the observed count.
+    """
     service = _service(context, subject)
     if service is None or subject.observed is None or subject.request.is_manual:
         return None
@@ -304,7 +325,10 @@ def update_wanted(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def action_needed(context: PolicyContext, subject: Subject) -> Block | None:
-    """Without a usable observation of the current declaration, this ends nothing."""
+    """Block an action that the service no longer needs.
+
+    Without a usable observation of the current declaration, the action is assumed to be needed.
+    """
     service, request = _service(context, subject), subject.request
     if service is None or request.kind not in ACTUATED_KINDS or context.configuration.fleet.error:
         return None
@@ -314,7 +338,7 @@ def action_needed(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
-    """An automatic rollback is valid until its release moves on, or its target can no longer be restored."""
+    """Block an automatic rollback once its release has moved on or its target cannot be restored."""
     service, request = _service(context, subject), subject.request
     if service is None or (request.kind, request.source) != (Kind.ROLLBACK, Source.DEPLOY_WATCH):
         return None
@@ -329,7 +353,7 @@ def release_failed(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def remedy_wanted(context: PolicyContext, subject: Subject) -> Block | None:
-    """A playbook's remedy is valid while its alert fires, and no person or other writer has taken over the count."""
+    """Block a playbook's remedy once its alert stops or a person or other writer takes over the count."""
     service = _service(context, subject)
     if service is None:
         return None
@@ -371,7 +395,10 @@ def contract_allows(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def policy_allows(context: PolicyContext, subject: Subject) -> Block | None:
-    """This also names the request's revision."""
+    """Block a request that policy does not allow, and store the ruling in `subject`.
+
+    This also fills in the request's revision.
+    """
     request, ruling = context.decide(subject.request, approval=subject.approval, exclude=subject.decision_seq)
     subject.request, subject.ruling = request, ruling
     if ruling.block is None or ruling.verdict is Verdict.DENY:
@@ -385,10 +412,11 @@ def policy_allows(context: PolicyContext, subject: Subject) -> Block | None:
 
 
 def work_finished(context: PolicyContext, subject: Subject) -> Block | None:
-    """This comes after policy, so that an approval is requested while the service is still busy.
+    """Block the action while the service has work in progress.
 
-    An approved rollout of our own waits between its steps instead. An intent without an approval gives way to a later
-    tick, which judges the load anew.
+    This check comes after policy, so that an approval is requested while the service is still busy. An approved rollout
+    of our own waits between its steps instead. An intent without an approval gives way to a later tick, which judges
+    the load anew.
     """
     service, request, approval = _service(context, subject), subject.request, subject.approval
     if service is None or (approval is not None and service.capabilities.stepped and is_rolling(request)):

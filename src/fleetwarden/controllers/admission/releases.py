@@ -53,7 +53,10 @@ class _Need(Enum):
 
 
 class ReleaseDetector:
-    """`window_s` is the default duration of a watch. A fleet without an open release costs one query."""
+    """Records observed releases in each service's history, and starts the watches that they need.
+
+    `window_s` is the default duration of a watch. A fleet without an open release costs one query.
+    """
 
     def __init__(self, store: Store, *, window_s: float) -> None:
         self._store = store
@@ -62,14 +65,16 @@ class ReleaseDetector:
         self._recorded: dict[str, Running] = {}  # under that fence, by adopted service
 
     def run(self, fleet: Fleet, seen: Mapping[str, ObservedService], fence: LeaseFence) -> None:
-        """Raises Fenced or StoreUnavailable."""
+        """Update the release histories from the observations. Raises Fenced or StoreUnavailable."""
         if fence != self._fence:
             self._fence, self._recorded = fence, {}
-        due = self._store.read(lambda tx: self._due(tx, fleet, seen))
+        due = self._store.read(lambda tx: self._services_to_update(tx, fleet, seen))
         for first in range(0, len(due), BATCH_MAX):
-            self._store.transact("releases", partial(self._record, due[first : first + BATCH_MAX], seen, fence))
+            self._store.transact(
+                "releases", partial(self._update_histories, due[first : first + BATCH_MAX], seen, fence)
+            )
 
-    def _due(self, tx: Tx, fleet: Fleet, seen: Mapping[str, ObservedService]) -> list[Service]:
+    def _services_to_update(self, tx: Tx, fleet: Fleet, seen: Mapping[str, ObservedService]) -> list[Service]:
         services = fleet.services
         adopted = (name for name in seen if name in services and services[name].capabilities.adopts)
         running = {name: Running.of(seen[name]) for name in adopted}
@@ -87,20 +92,22 @@ class ReleaseDetector:
                 due += [services[name]] * _recovers_beside_fix(tx, before, seen[name])
                 continue
             after = as_observed(before, services[name], seen[name])
-            if after is not before or _need(tx, after, services[name], seen) or shares_failure(after, seen[name]):
+            if after is not before or _unmet_need(tx, after, services[name], seen) or shares_failure(after, seen[name]):
                 due += [services[name]] * is_settled(tx, name)
             elif name in running and not after.is_open:
                 self._recorded[name] = running[name]
         return due
 
-    def _record(self, due: Sequence[Service], seen: Mapping[str, ObservedService], fence: LeaseFence, tx: Tx) -> None:
+    def _update_histories(
+        self, due: Sequence[Service], seen: Mapping[str, ObservedService], fence: LeaseFence, tx: Tx
+    ) -> None:
         tx.lock_admission(exclusive=True)
         tx.leases.check(fence)
         for service in due:
             if not is_settled(tx, service.name):
                 history, observed = tx.releases.of(service.name), seen[service.name]
                 if history.released is not None and _recovers_beside_fix(tx, history, observed):
-                    self._watch(tx, history, history.released, _Need.RECOVERY, observed)
+                    self._start_watch(tx, history, history.released, _Need.RECOVERY, observed)
                 continue
             history = releases.observed(tx, service, seen[service.name])
             if (unjudged := shares_failure(history, seen[service.name])) is not None:
@@ -108,18 +115,20 @@ class ReleaseDetector:
             if history.last_tried is not None:
                 take_turns(tx, key_of(history.last_tried))
                 history = tx.releases.of(service.name)  # it may have been called back
-            if seen[service.name].observed_at >= history.at and (found := _need(tx, history, service, seen)):
+            if seen[service.name].observed_at >= history.at and (found := _unmet_need(tx, history, service, seen)):
                 release, need = found
                 if need is _Need.ROLLBACK:
                     _propose_again(tx, service.name, release)
                 elif need is _Need.INCIDENT and release.failure is not None:
                     escalate_service(tx, service.name, "failed_watch", cause_of(release, _watch_of(tx, release)))
                 else:
-                    watch = self._watch(tx, history, release, need, seen[service.name])
+                    watch = self._start_watch(tx, history, release, need, seen[service.name])
                     if need is not _Need.ONE_REVISION and release.origin is Origin.EXTERNAL and not release.watch_seq:
-                        _announce(tx, history, release, watch, service, seen[service.name])
+                        _notify_external_release(tx, history, release, watch, service, seen[service.name])
 
-    def _watch(self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService) -> DeployWatch:
+    def _start_watch(
+        self, tx: Tx, history: History, release: Release, need: _Need, observed: ObservedService
+    ) -> DeployWatch:
         earlier = _watch_of(tx, release)
         previous = _replaced_by(history, release).version
         judges = need is not _Need.RECOVERY
@@ -154,10 +163,10 @@ def _watch_of(tx: Tx, release: Release) -> DeployWatch | None:
     return tx.watches.these([release.watch_seq]).get(release.watch_seq) if release.watch_seq else None
 
 
-def _need(
+def _unmet_need(
     tx: Tx, history: History, service: Service, seen: Mapping[str, ObservedService]
 ) -> tuple[Release, _Need] | None:
-    """The watch or rollback that the newest running release lacks."""
+    """Return the newest running release and the watch, rollback or incident that it lacks, or None."""
     release, observed = history.current, seen[service.name]
     if release is None or not (running := Running.of(observed)).revisions:
         return None
@@ -206,7 +215,10 @@ def _recovers(tx: Tx, history: History, release: Release, observed: ObservedServ
 
 
 def _recovers_beside_fix(tx: Tx, history: History, observed: ObservedService) -> bool:
-    """A deploy that awaits approval and has changed nothing leaves the failed release its chance to be kept."""
+    """Whether a failed release is recovering while a later deploy awaits approval.
+
+    That deploy must have changed nothing yet, so that the failed release can still be kept.
+    """
     if history.released is None or not _recovers(tx, history, history.released, observed):
         return False
     rollout = None if (record := tx.outbox.rollout_of(history.service)) is None else record.rollout
@@ -245,7 +257,7 @@ def _replaced_by(history: History, release: Release) -> Revision:
     return next((each.revision for each in history.before(release) if each.phase is not Phase.ROLLED_BACK), Revision())
 
 
-def _announce(
+def _notify_external_release(
     tx: Tx, history: History, release: Release, watch: DeployWatch, service: Service, observed: ObservedService
 ) -> None:
     name, earlier = history.service, history.before(release)

@@ -155,7 +155,7 @@ class Autoscaler:
         effective, rollouts, watched = self._store.read(
             lambda tx: (effective_configuration(tx, files), *releases_in_progress(tx))
         )
-        self._taken_over(fence)
+        self._reset_after_takeover(fence)
         self._compile(files.fleet, effective.fleet, covered_by(fence))
         self._writer.expire(fence, max_age_s=self._max_age_s)  # even if no service is autoscaled now
         if not len(self._table):
@@ -173,7 +173,7 @@ class Autoscaler:
             for name, observed in observation.seen.items()
             if not trouble(envelopes.of(services[name].substrate))
         }
-        self._consume(observation.at)
+        self._reset_scaled_streaks(observation.at)
         readings = self._signals(observation.at)
         inputs = collect_inputs(
             self._table,
@@ -196,17 +196,17 @@ class Autoscaler:
         self._missing.note(self._table, services, inputs.columns, observation.at, fence)
         self._questions.review(self._table, inputs.columns, verdicts, observation.at, fence)
         movers, results, waiting = self._put(services, observation, inputs, verdicts, fence)
-        self._note_waits(inputs, verdicts, fence)
+        self._mark_busy_services(inputs, verdicts, fence)
         snapshot = TickSnapshot(self._table, inputs, verdicts, results, self._movers.cooling, waiting, observation.at)
         self.sleeping = thresholds.at_zero(self._table, self._pairs, inputs.columns, verdicts)
         self.surges = thresholds.of_surges(self._table, self._pairs, inputs.columns, verdicts)
-        self._retry_soon(snapshot)
+        self._retry_deferred_scale_ups(snapshot)
         self._shortfalls.note(snapshot, inputs.columns, services, fence)
         self._lost_signals.note(snapshot, inputs, services, fence)
-        return self._keep(self._report(snapshot, movers, fence), fence)
+        return self._keep(self._report_tick(snapshot, movers, fence), fence)
 
-    def _note_waits(self, inputs: TickInputs, verdicts: Verdicts, fence: LeaseFence) -> None:
-        """A wait for work in progress also lasts through the ticks that have no new sample."""
+    def _mark_busy_services(self, inputs: TickInputs, verdicts: Verdicts, fence: LeaseFence) -> None:
+        """Keep reporting services that wait for work in progress as busy on ticks without a new sample."""
         self._idle.end_tick(partial(self._may_shrink, verdicts, covered_by(fence)))
         for name, reason in self._idle.reasons.items():
             if (row := self._table.index.get(name)) is not None and verdicts.reason[row] == Reason.NO_NEWS:
@@ -217,14 +217,14 @@ class Autoscaler:
         row = self._table.index.get(name)
         return not covered(name) if row is None else verdicts.reason[row] in _STILL_SHRINKING
 
-    def _retry_soon(self, snapshot: TickSnapshot) -> None:
-        """Growth that this tick's budget or another action has held back does not wait for the interval either."""
+    def _retry_deferred_scale_ups(self, snapshot: TickSnapshot) -> None:
+        """Schedule an early tick for scale-ups that this tick's budget or another action has delayed."""
         table, held = self._table, (name for name, put in snapshot.puts.items() if put.answer in _TRY_AGAIN)
         rows = [table.index[name] for name in (*snapshot.wanting, *held)]
         if ((table.poll_s[rows] > 0) & (snapshot.verdicts.reason[rows] == Reason.SCALE_UP)).any():
             self._movers.retry_after(RETRY_S, snapshot.at)
 
-    def _taken_over(self, fence: LeaseFence) -> None:
+    def _reset_after_takeover(self, fence: LeaseFence) -> None:
         """Discard tracking state if the shards changed, or if another plane has held the lease and consumed samples.
 
         A token that is higher by exactly one means that we reacquired our own expired lease.
@@ -241,7 +241,7 @@ class Autoscaler:
     def _begin_windows(self, inputs: TickInputs, now: Micros) -> None:
         """Seed empty stabilization windows with the current count, as HPA does.
 
-        After a restart, or after failed or not-ready ticks, a window may then hold a count longer but never shorter.
+        After a restart, or after failed or not-ready ticks, a window may then keep a count longer but never shorter.
         """
         (number, at), self._evaluated = self._evaluated, (self.ticks, now)
         if self.ticks > number + 1:
@@ -289,7 +289,7 @@ class Autoscaler:
         self._means.keep_only(set(pairs))
         self._fleet, self._table, self._pairs, self._memory = fleet, table, pairs, memory
 
-    def _consume(self, now: Micros) -> None:
+    def _reset_scaled_streaks(self, now: Micros) -> None:
         """Reset the streaks of services that were scaled since the last tick, by any requester."""
         since = self._since
         self._since = now
@@ -307,15 +307,15 @@ class Autoscaler:
             readings = self.provider.signal_values(self._pairs, now)
         except FleetError as error:
             self._health.signals(now, str(error), error_class=type(error).__name__)
-            return self._unanswered(str(error))
+            return self._failed_readings(str(error))
         except Exception as error:  # a third-party provider must not end the tick
             log.exception("signal provider failed", provider=self.provider.name)
             self._health.signals(now, f"{type(error).__name__}: {error}", error_class=type(error).__name__)
-            return self._unanswered(f"{type(error).__name__}: {error}"[:300])
+            return self._failed_readings(f"{type(error).__name__}: {error}"[:300])
         self._health.signals(now, _failed_sources(readings.values()))
         return readings
 
-    def _unanswered(self, why: str) -> Mapping[Pair, Reading]:
+    def _failed_readings(self, why: str) -> Mapping[Pair, Reading]:
         return {
             pair: NoSample(
                 service=pair.service,
@@ -360,7 +360,7 @@ class Autoscaler:
         waiting = {*movers, *(names[row] for row in rows[number:])} - results.keys()
         return movers, results, waiting
 
-    def _report(
+    def _report_tick(
         self, snapshot: TickSnapshot, movers: Mapping[str, ScaleCandidate], fence: LeaseFence
     ) -> AutoscaleEvaluation:
         verdicts, puts, waiting = snapshot.verdicts, snapshot.puts, snapshot.wanting

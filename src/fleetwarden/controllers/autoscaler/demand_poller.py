@@ -25,7 +25,10 @@ class Threshold(NamedTuple):
 
 
 class DemandPoller:
-    """`thresholds` gives the pairs to poll. `read` may leave pairs out. `cpu_s` is the CPU time of the plane."""
+    """Polls signals between ticks, and wakes the autoscaler when a signal exceeds its threshold.
+
+    `thresholds` gives the pairs to poll. `read` may leave pairs out. `cpu_s` is the CPU time of the plane.
+    """
 
     def __init__(
         self,

@@ -30,7 +30,7 @@ class EvidenceBuilder:
         """Summarise a service's readings. `digest` is their digest as cited in the intent."""
         declared = tuple((reading.signal, self._declared(service, reading.signal)) for reading in readings)
         if declared not in self._queries:
-            query = self._query(declared)
+            query = self._build_query(declared)
             self._queries[declared] = query, query.digest()
         query, query_digest = self._queries[declared]
         samples = [reading for reading in readings if isinstance(reading, Sample)]
@@ -60,7 +60,7 @@ class EvidenceBuilder:
             summary=summary,
         )
 
-    def _query(self, declared: Sequence[tuple[str, Definition | None]]) -> SignalQuery:
+    def _build_query(self, declared: Sequence[tuple[str, Definition | None]]) -> SignalQuery:
         return SignalQuery(
             text=canonical_json([_describe_query(name, definition) for name, definition in declared]).decode(),
             window_start=max(0, self._at - int(AGE_MAX_S * SECOND)),

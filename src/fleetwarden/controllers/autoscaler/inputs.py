@@ -130,9 +130,9 @@ def collect_inputs(
         definition = declared(pair.service, pair.signal)
         reading = check(pair, answers.get(pair), definition, now, last)
         if isinstance(reading, Sample) and reading.observed_at == last and not memory.spent[number]:
-            reading = _repeated(reading, float(memory.last_value[number]), definition)
+            reading = _check_repeated_timestamp(reading, float(memory.last_value[number]), definition)
         if isinstance(reading, Sample) and definition is None:
-            reading = _same_unit(reading, memory)
+            reading = _reject_unit_change(reading, memory)
         warning = ""
         if isinstance(reading, Sample) and reading.unit in UTILISATION:
             reading, warning = _unit(table, memory, number, reading, int(columns.current[table.pair_row[number]]))
@@ -152,13 +152,13 @@ def collect_inputs(
                 continue
             memory.last_value[number] = reading.value
             seen, overlap = observed.get(pair.service), ""
-            reading = reading if seen is None else _over_ready_replicas(table, number, reading, definition, seen)
+            reading = reading if seen is None else _extend_to_ready_replicas(table, number, reading, definition, seen)
             if average:
                 mean = _without_lag(means, reading, float(table.pair_target[number]), definition, seen, now)
                 inputs.lagging.update([int(table.pair_row[number])] * (mean.value < reading.value))
-                columns.value[number] = _average(table, inputs, number, mean, definition, seen)
+                columns.value[number] = _per_replica_value(table, inputs, number, mean, definition, seen)
             else:
-                columns.value[number], overlap = _total(table, memory, number, reading, definition)
+                columns.value[number], overlap = _capped_total(table, memory, number, reading, definition)
             columns.fault[number] = 0
             columns.per_replica[number] = average
             memory.last_used[number], memory.spent[number] = reading.observed_at, False
@@ -172,7 +172,7 @@ def collect_inputs(
             failed.add(int(table.pair_row[number]))
     if fallbacks is not None:
         fallbacks.apply(table, columns, now, readings)
-    _hold(table, columns, failed, now)
+    _skip_rows_without_samples(table, columns, failed, now)
     inputs.used = memory.last_used.copy()
     return inputs
 
@@ -196,13 +196,13 @@ def _collect_services(
             inputs.grow_only[row] = Reason.PREVENTED if service.paused else Reason.SKIP_ROLLOUT
             inputs.skipped[row] = service.paused or watched[name]
             columns.no_down[table.pairs_of(row)] = True
-        _observe(columns, row, service, seen, now, warmup=bool(warmups[row]))
+        _fill_observed_columns(columns, row, service, seen, now, warmup=bool(warmups[row]))
         if seen is not None and seen.total != totals[row]:
             _recount(table, memory, row, seen, now)
 
 
-def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
-    """If a row's source failed and it has no other sample, only a floor moves its count."""
+def _skip_rows_without_samples(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> None:
+    """Skip each row whose source failed and that has no other sample, unless it is below its floor."""
     floors = columns.floors(table, now)
     for row in failed:
         evaluated = columns.reason[row] == _OPEN and columns.status[row] >= Words.DEGRADED
@@ -210,10 +210,10 @@ def _hold(table: BlockTable, columns: Seen, failed: set[int], now: Micros) -> No
             columns.reason[row] = Reason.SKIP_METRICS
 
 
-def _over_ready_replicas(
+def _extend_to_ready_replicas(
     table: BlockTable, number: int, sample: Sample, definition: Definition | None, seen: ObservedService
 ) -> Sample:
-    """Extend an average with fewer series than replicas to all of them, where that is sound."""
+    """Extend an average with fewer series than ready replicas to all of them, where that is sound."""
     if averages.is_pushed_mean(sample, definition, seen):
         return msgspec.structs.replace(sample, series=0)
     if _has_silent_replicas(table, number, sample, seen):
@@ -230,7 +230,10 @@ def _without_lag(
     seen: ObservedService | None,
     now: Micros,
 ) -> Sample:
-    """Lower a mean that predates the newest replicas, but not below its target: it is no reason to scale down."""
+    """Lower a mean that predates the newest replicas.
+
+    The mean is never lowered below its target, because lag is no reason to scale down.
+    """
     if means is None or seen is None or not averages.is_mean_of_all(sample, definition):
         return sample
     bound = max(target, means.bounded(sample, definition, averages.reporting(sample, definition, seen), now))
@@ -244,7 +247,7 @@ def _has_silent_replicas(table: BlockTable, number: int, sample: Sample, seen: O
     return bool(table.with_behavior[table.pair_row[number]] and sample.value <= table.pair_target[number])
 
 
-def _average(
+def _per_replica_value(
     table: BlockTable,
     inputs: TickInputs,
     number: int,
@@ -252,7 +255,7 @@ def _average(
     definition: Definition | None,
     seen: ObservedService | None,
 ) -> float:
-    """The per-replica value to scale on."""
+    """Return the per-replica value to scale on, corrected for replicas that do not report."""
     if seen is None or (seen.ready >= seen.total and not 0 < sample.series < seen.total):  # the usual case
         return sample.value
     if (reported := averages.reporting(sample, definition, seen)) >= seen.total:
@@ -266,10 +269,10 @@ def _average(
     return value
 
 
-def _total(
+def _capped_total(
     table: BlockTable, memory: TrackingState, number: int, sample: Sample, definition: Definition | None
 ) -> tuple[float, str]:
-    """The total to scale on, capped where it overstates the load, and a reason if the sample is in doubt."""
+    """Return the total to scale on, capped if it overstates the load, and the reason for any cap."""
     target, replicas = float(table.pair_target[number]), int(memory.total[table.pair_row[number]])
     surplus = max(sample.series - replicas, 0)
     grew, memory.surplus[number] = surplus > memory.surplus[number] and sample.series > 1, surplus
@@ -280,8 +283,8 @@ def _total(
     return sample.value, ""
 
 
-def _same_unit(sample: Sample, memory: TrackingState) -> Reading:
-    """An undeclared signal keeps the unit, scope and aggregation of its first sample."""
+def _reject_unit_change(sample: Sample, memory: TrackingState) -> Reading:
+    """Reject an undeclared signal's sample if its unit, scope or aggregation differs from the first."""
     unit = f"{sample.unit} ({sample.scope}, {sample.aggregation})"
     first = memory.first_units.setdefault((sample.service, sample.signal), unit)
     if unit == first:
@@ -310,10 +313,11 @@ def _unit(table: BlockTable, memory: TrackingState, number: int, sample: Sample,
     return sample, "" if memory.above_one[number] else looks_like_a_fraction(sample.unit, target, per_replica)
 
 
-def _repeated(sample: Sample, used: float, definition: Definition | None) -> Reading:
-    """Treat a sample with the last used timestamp as the same sample, or as a replay if it contradicts that one.
+def _check_repeated_timestamp(sample: Sample, used: float, definition: Definition | None) -> Reading:
+    """Treat a sample with the last used timestamp as a repeat, or as a replay if its value differs.
 
-    The result of a query such as `rate()` changes between scrapes as its window moves. Its first value stands.
+    The result of a query such as `rate()` changes between scrapes as its window moves, so its first value is kept
+    instead.
     """
     if sample.value == used:
         return sample
@@ -359,7 +363,7 @@ def _replaced(service: Service, seen: ObservedService | None) -> bool:
     return seen is not None and set(versions.running(seen)) <= {seen.version} and seen.version not in service.aside
 
 
-def _observe(
+def _fill_observed_columns(
     columns: Seen, row: int, service: Service | None, seen: ObservedService | None, now: Micros, *, warmup: bool
 ) -> None:
     if seen is None:

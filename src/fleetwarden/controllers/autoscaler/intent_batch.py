@@ -128,20 +128,20 @@ class IntentBatch:
     def put(self, proposal: ScaleProposal) -> WriteStatus:
         """Decide one proposal."""
         if proposal.service.name in self._plain:
-            self._write()
+            self._flush()
         self._answers.append(self._evaluate(proposal))
         return self._answers[-1].answer
 
     def defer(self, proposal: ScaleProposal, reason: str) -> None:
         """Defer a proposal without deciding it."""
-        self._answers.append(_answer(proposal, WriteStatus.DEFERRED, reason))
+        self._answers.append(_result_for(proposal, WriteStatus.DEFERRED, reason))
 
     def answers(self) -> list[WriteResult]:
         """Flush and return all results in order."""
-        self._write()
+        self._flush()
         return self._answers
 
-    def _write(self) -> None:
+    def _flush(self) -> None:
         """Flush buffered proposals: all decisions, then all revisions."""
         waiting = list(self._plain.values())
         self._plain.clear()
@@ -151,7 +151,9 @@ class IntentBatch:
         rows = self._tx.intents.accept_many(
             [
                 NextRevision(
-                    intent=self._intent(buffered.proposal, decision), decision_seq=decision.seq, latest=buffered.latest
+                    intent=self._build_intent(buffered.proposal, decision),
+                    decision_seq=decision.seq,
+                    latest=buffered.latest,
                 )
                 for buffered, decision in zip(waiting, decisions, strict=True)
             ]
@@ -171,7 +173,7 @@ class IntentBatch:
             return known
         subject = Subject(proposal.request, declared=proposal.service, intent=latest, limits=self._limits)
         if (block := first_block(self._context, subject, Stage.PROPOSE)) is not None:
-            return _answer(proposal, _STATUS.get(block.cause, WriteStatus.STALE), block.reason, until=block.until)
+            return _result_for(proposal, _STATUS.get(block.cause, WriteStatus.STALE), block.reason, until=block.until)
         request = msgspec.structs.replace(
             with_revision(proposal.request, proposal.expected_revision + 1, self._fence),
             key=intent_id(
@@ -189,7 +191,7 @@ class IntentBatch:
         newest = 0 if latest is None else latest.intent.revision
         if newest == proposal.expected_revision:
             return None
-        return _answer(
+        return _result_for(
             proposal,
             WriteStatus.STALE,
             f"revision {proposal.expected_revision} is outdated: the latest is {newest}",
@@ -201,21 +203,23 @@ class IntentBatch:
             return None
         same = latest.intent.desired_replicas == proposal.desired
         if same and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
-            return _answer(proposal, WriteStatus.SAME, f"{latest.id} already requests {proposal.desired}", row=latest)
+            return _result_for(
+                proposal, WriteStatus.SAME, f"{latest.id} already requests {proposal.desired}", row=latest
+            )
         if same and latest.state is IntentState.SIMULATED and proposal.request.dry_run:
-            return _answer(proposal, WriteStatus.SAME, f"{latest.id} was already simulated", row=latest)
+            return _result_for(proposal, WriteStatus.SAME, f"{latest.id} was already simulated", row=latest)
         wait = int(proposal.cooldown_s * SECOND)
         since = self._tx.now() - latest.moved_at
         if latest.state is IntentState.REJECTED and since < wait:
             reason = f"{latest.id} was rejected {seconds(since):.0f} s ago ({latest.note})"
-            return _answer(proposal, WriteStatus.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
+            return _result_for(proposal, WriteStatus.COOLDOWN, reason, row=latest, until=latest.moved_at + wait)
         if latest.state is not IntentState.PROPOSED or latest.approval_seq is None:
             return None
         wait = max(wait, int(self._validity.floor_s * SECOND))
         if since >= wait or self._overtaken(proposal, latest):
             return None
         approval = self._tx.approvals.get(latest.approval_seq)
-        return _answer(
+        return _result_for(
             proposal,
             WriteStatus.WAITING,
             f"waiting for approval {approval.id} of {latest.intent.desired_replicas}",
@@ -244,18 +248,18 @@ class IntentBatch:
         other = open_one if open_one is not None and (latest is None or latest.approval_seq != open_one.seq) else None
         if needs_approval and other is not None and not yields_to(tx, other, request):
             reason = f"{other.request.requested_by} has requested another count: approval {other.id}"
-            return _answer(proposal, WriteStatus.WAITING, reason)
+            return _result_for(proposal, WriteStatus.WAITING, reason)
         if needs_approval and (until := self._too_soon(proposal, latest)) is not None:
             reason = "approval requests for this service are rate limited"
-            return _answer(proposal, WriteStatus.WAITING, reason, row=latest, until=until)
+            return _result_for(proposal, WriteStatus.WAITING, reason, row=latest, until=until)
         draft = draft_of(request, ruling)
         replaces = latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED)
         if not (needs_approval or replaces or refused is not None):
             self._context.budgets.note(draft)
             name, place = proposal.service.name, len(self._answers)
             self._plain[name] = _Plain(place=place, proposal=proposal, draft=draft, latest=latest)
-            return _answer(proposal, WriteStatus.ACCEPTED, ruling.reason)
-        self._write()
+            return _result_for(proposal, WriteStatus.ACCEPTED, ruling.reason)
+        self._flush()
         decision = tx.decisions.append(draft)
         self._context.budgets.note(draft)
         if latest is not None and latest.state in (IntentState.PROPOSED, IntentState.INTENT_ACCEPTED):
@@ -271,7 +275,7 @@ class IntentBatch:
             self._approvals[request.kind, request.target] = approval
         waits = needs_approval or refused is not None
         row = tx.intents.put(
-            self._intent(proposal, decision),
+            self._build_intent(proposal, decision),
             state=IntentState.PROPOSED if waits else IntentState.INTENT_ACCEPTED,
             decision_seq=decision.seq,
             approval_seq=None if approval is None else approval.seq,
@@ -298,12 +302,12 @@ class IntentBatch:
 
     def _deny(self, proposal: ScaleProposal, request: ActionRequest, ruling: Ruling) -> WriteResult:
         if (last := repeated_denial(self._tx, request, ruling)) is not None:
-            return _answer(proposal, WriteStatus.REPEATED, ruling.reason, decision=last)
-        self._write()
+            return _result_for(proposal, WriteStatus.REPEATED, ruling.reason, decision=last)
+        self._flush()
         decision = self._tx.decisions.append(draft_of(request, ruling))
-        return _answer(proposal, WriteStatus.DENIED, ruling.reason, decision=decision)
+        return _result_for(proposal, WriteStatus.DENIED, ruling.reason, decision=decision)
 
-    def _intent(self, proposal: ScaleProposal, decision: ActionDecision) -> ScaleIntent:
+    def _build_intent(self, proposal: ScaleProposal, decision: ActionDecision) -> ScaleIntent:
         key = decision.request.key
         return ScaleIntent(
             service=proposal.service.name,
@@ -323,7 +327,7 @@ class IntentBatch:
         )
 
 
-def _answer(
+def _result_for(
     proposal: ScaleProposal,
     answer: WriteStatus,
     reason: str,

@@ -46,9 +46,9 @@ class LastingCondition:
         self._since, self._notified = {}, None
 
     def resolve_all(self, fence: LeaseFence) -> None:
-        """For a tick without any autoscaled service. Raises Fenced or StoreUnavailable."""
+        """Close all concerns, on a tick with no autoscaled service. Raises Fenced or StoreUnavailable."""
         if self._notified != {} and (over := list(filter(covered_by(fence), self._store.read(self._stored)))):
-            self._store.transact(self._topic, partial(self._write, fence, over, ()))
+            self._store.transact(self._topic, partial(self._update_concerns, fence, over, ()))
         self._since, self._notified = {}, {}
 
     def update(
@@ -86,7 +86,7 @@ class LastingCondition:
                 facts = {"incident": self._topic.value, "since": rfc3339(since), **concern.facts}
                 due.append(replace(concern, name=subject, subject=subject, since=since, facts=facts))
         if over or due:
-            self._store.transact(self._topic, partial(self._write, fence, over, due))
+            self._store.transact(self._topic, partial(self._update_concerns, fence, over, due))
             self._notified = {name: last for name, last in notified.items() if name not in over}
             self._notified |= {each.name: tick.at for each in due}
             known = self._concerns | {each.name: each for each in due}
@@ -125,7 +125,7 @@ class LastingCondition:
     def _stored(self, tx: Tx) -> dict[str, Concern]:
         return {each.name: each for each in tx.concerns.open(self._topic)}
 
-    def _write(self, fence: LeaseFence, over: Sequence[str], due: Sequence[Concern], tx: Tx) -> None:
+    def _update_concerns(self, fence: LeaseFence, over: Sequence[str], due: Sequence[Concern], tx: Tx) -> None:
         tx.lock_admission(exclusive=True)  # the planes of several shards may share a cause
         tx.leases.check(fence)
         for name in sorted(over):

@@ -27,7 +27,7 @@ class LostSignalNotifier(LastingCondition):
         super().__init__(store, Topic.NO_SIGNAL, _NO_EVIDENCE)
 
     def note(self, tick: TickSnapshot, inputs: TickInputs, services: Mapping[str, Service], fence: LeaseFence) -> None:
-        """Raises Fenced or StoreUnavailable."""
+        """Track the services without a usable signal in this tick. Raises Fenced or StoreUnavailable."""
         table = tick.table
         rows = [
             row
@@ -39,8 +39,8 @@ class LostSignalNotifier(LastingCondition):
         def describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:
             row = table.index[evaluations[0].service]
             if len(evaluations) > 1:
-                return _of_source([each.service for each in evaluations], inputs.of(table, row), minutes)
-            return _of_service(evaluations[0], inputs.of(table, row), int(inputs.columns.floor[row]), minutes)
+                return _failed_source_concern([each.service for each in evaluations], inputs.of(table, row), minutes)
+            return _lost_signal_concern(evaluations[0], inputs.of(table, row), int(inputs.columns.floor[row]), minutes)
 
         self.update(tick, rows, services, fence, describe, cause_of=lambda row: _failed_source(inputs.of(table, row)))
 
@@ -57,7 +57,7 @@ def _failed_source(readings: Sequence[Reading]) -> str:
     return f"the source {lost[0].source}"  # no service can have this name
 
 
-def _of_source(names: Sequence[str], readings: Sequence[Reading], minutes: int) -> Concern:
+def _failed_source_concern(names: Sequence[str], readings: Sequence[Reading], minutes: int) -> Concern:
     source, why = _failed_source(readings), _lost(readings)[0].reason
     reason = Found.SIGNAL_SOURCE_FAILS.of(
         service=source, minutes=minutes, count=len(names), services=listed(names), why=why
@@ -68,7 +68,9 @@ def _of_source(names: Sequence[str], readings: Sequence[Reading], minutes: int) 
     )
 
 
-def _of_service(evaluation: ServiceEvaluation, readings: Sequence[Reading], fallback: int, minutes: int) -> Concern:
+def _lost_signal_concern(
+    evaluation: ServiceEvaluation, readings: Sequence[Reading], fallback: int, minutes: int
+) -> Concern:
     name, causes = evaluation.service, [f"{each.signal}: {each.reason}" for each in _lost(readings)]
     code = Found.ALL_SIGNALS_LOST if len(causes) == len(readings) else Found.SOME_SIGNALS_LOST
     if fallback:

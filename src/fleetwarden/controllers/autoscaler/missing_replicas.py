@@ -58,14 +58,14 @@ class MissingReplicaDetector:
         """Check one tick and return the number of services notified. Raises Fenced or StoreUnavailable."""
         try:
             if table is not self._table:
-                self._compile(table, services, fence)
+                self._rebuild_row_state(table, services, fence)
             gone, due = self._judge(table, columns, at)
-            return self._write(table, columns, gone, due, at, fence) if gone or due else 0
+            return self._store_shortfalls(table, columns, gone, due, at, fence) if gone or due else 0
         except FleetError:
             self.forget()  # the cache may now differ from the store
             raise
 
-    def _compile(self, table: BlockTable, services: Mapping[str, Service], fence: LeaseFence) -> None:
+    def _rebuild_row_state(self, table: BlockTable, services: Mapping[str, Service], fence: LeaseFence) -> None:
         """Rebuild per-row state for a new table, by service name, from memory or else from the store."""
         before = {} if self._table is None else {
             self._table.names[int(row)]: int(self._since[row]) for row in np.flatnonzero(self._since)
@@ -112,10 +112,10 @@ class MissingReplicaDetector:
         kept = self._kept.get(name)
         return kept is None or (not kept.announced and at - since >= WARN_AFTER)
 
-    def _write(
+    def _store_shortfalls(
         self, table: BlockTable, columns: Seen, gone: Sequence[str], due: Sequence[int], at: Micros, fence: LeaseFence
     ) -> int:
-        shortfalls = [_concern(table.names[row], columns, row, int(self._since[row]), at) for row in due]
+        shortfalls = [_shortfall_concern(table.names[row], columns, row, int(self._since[row]), at) for row in due]
         kept, notified = self._store.transact("missing_replicas", partial(_keep, fence, gone, shortfalls, at))
         assert self._kept is not None
         for name in gone:
@@ -124,7 +124,7 @@ class MissingReplicaDetector:
         return notified
 
 
-def _concern(name: str, columns: Seen, row: int, since: Micros, at: Micros) -> Concern:
+def _shortfall_concern(name: str, columns: Seen, row: int, since: Micros, at: Micros) -> Concern:
     ready, existing, wanted = int(columns.ready[row]), int(columns.existing[row]), int(columns.current[row])
     minutes = int(seconds(at - since) // 60)
     return Concern(

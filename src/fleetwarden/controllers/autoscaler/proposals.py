@@ -170,7 +170,11 @@ class ProposalBuilder:
             desired = self._lowest_allowed(service, seen, desired, current)
         elif seen.stopping and (desired := min(desired, _capacity(service) - seen.stopping)) <= current:
             return current, (Reason.PREVENTED, "replicas that are still stopping use up its quota or cost ceiling")
-        if (blocked := self._blocked(service, seen, desired)) is not None or desired > current or not seen.busy_source:
+        if (
+            (blocked := self._orchestrator_obstacle(service, seen, desired)) is not None
+            or desired > current
+            or not seen.busy_source
+        ):
             return desired, blocked
         desired, wait = self._idle.lowest_count(self._probe(service, desired), service, seen)
         return desired, None if wait is None else (Reason.BUSY, wait.reason)
@@ -180,14 +184,17 @@ class ProposalBuilder:
 
         If it allows no reduction at all, return `desired`, so that the refusal names the count that the load needs.
         """
-        if self._blocked(service, seen, desired) is None:
+        if self._orchestrator_obstacle(service, seen, desired) is None:
             return desired
         counts = range(desired + 1, current)
-        first = bisect_left(counts, 1, key=lambda count: self._blocked(service, seen, count) is None)
+        first = bisect_left(counts, 1, key=lambda count: self._orchestrator_obstacle(service, seen, count) is None)
         return counts[first] if first < len(counts) else desired
 
-    def _blocked(self, service: Service, seen: ObservedService, count: int) -> tuple[Reason, str] | None:
-        """Why an orchestrator cannot take this count now.  Otherwise every tick would write a rejected intent."""
+    def _orchestrator_obstacle(self, service: Service, seen: ObservedService, count: int) -> tuple[Reason, str] | None:
+        """Return why an orchestrator cannot accept this count now, or None.
+
+        Without this check, every tick would write a rejected intent.
+        """
         if not service.capabilities.async_rollout:
             return None
         if seen.rolling_out and not (service.capabilities.grows_in_rollout and count > seen.total):
@@ -209,12 +216,12 @@ class ProposalBuilder:
         )
 
     def proposals(self, movers: Sequence[ScaleCandidate], observation: Observation) -> list[ScaleProposal]:
-        """The proposals of these services, each on the revision that is the latest now."""
+        """Build a proposal for each candidate, based on its service's latest intent revision."""
         names = [mover.service.name for mover in movers]
         latest = self._store.read(lambda tx: tx.intents.latest_of(names))
         evidences = EvidenceBuilder(self._declared, observation.at)
         return [
-            self._proposal(
+            self._build_proposal(
                 mover,
                 observation,
                 evidences,
@@ -223,14 +230,14 @@ class ProposalBuilder:
             for mover in movers
         ]
 
-    def _proposal(
+    def _build_proposal(
         self, mover: ScaleCandidate, observation: Observation, evidences: EvidenceBuilder, revision: int
     ) -> ScaleProposal:
         service, up = mover.service, mover.desired > mover.current
         summary = _summary(mover)
         block = service.scaling
         assert block is not None
-        reason = _reason(mover)
+        reason = _describe_scaling_reason(mover)
         seen = observation.seen[service.name]
         summary_digest = digest(summary)
         evidence = evidences.of(service.name, mover.readings, summary_digest)
@@ -243,7 +250,7 @@ class ProposalBuilder:
         request = ActionRequest(
             kind=Kind.SCALE,
             target=service.name,
-            params=_params(mover),
+            params=_scale_params(mover),
             source=Source.AUTOSCALER,
             requested_by="autoscaler",
             reason=reason,
@@ -293,7 +300,7 @@ def _ledger(
 
 
 def _capacity(service: Service) -> int:
-    """How many replicas may exist at once, those that are stopping included."""
+    """Return how many replicas may exist at once, including those that are stopping."""
     assert service.scaling is not None
     unit, cost = service.unit, service.scaling.cost
     quota = REPLICAS_MAX if unit is None or unit.max_units is None else unit.max_units - unit.burst_units
@@ -305,8 +312,8 @@ def _hold(verdicts: Verdicts, inputs: TickInputs, row: int, reason: Reason) -> N
     verdicts.desired[row] = inputs.columns.current[row]
 
 
-def _params(mover: ScaleCandidate) -> dict[str, JsonValue]:
-    """The count and what led to it. Of several signals, the one that needs the most replicas is named."""
+def _scale_params(mover: ScaleCandidate) -> dict[str, JsonValue]:
+    """Return the request's parameters: the counts, and the signal that needs the most replicas."""
     direction = "up" if mover.desired > mover.current else "down"
     params: dict[str, JsonValue] = {"replicas": mover.desired, "from_replicas": mover.current, "direction": direction}
     samples = [
@@ -351,7 +358,7 @@ def _floor(service: Service, floor: int, fallback: int) -> str:
     return f"the minimum that a playbook has set ({service.override})" if by_playbook else "its minimum"
 
 
-def _reason(mover: ScaleCandidate) -> str:
+def _describe_scaling_reason(mover: ScaleCandidate) -> str:
     parts = [
         f"{reading.signal} {reading.value:g} {reading.unit} ({_AGGREGATIONS[reading.aggregation]}, target {target:g})"
         for reading, target in zip(mover.readings, mover.targets, strict=True)

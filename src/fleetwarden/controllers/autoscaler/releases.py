@@ -9,7 +9,10 @@ from fleetwarden.ports.stores import Tx
 
 
 def releases_in_progress(tx: Tx) -> tuple[Mapping[str, str], Mapping[str, str]]:
-    """Descriptions by service: of the actions that allow no scaling, and of the releases that allow only growth."""
+    """Describe the releases that limit scaling, in two mappings by service.
+
+    The first has the actions that allow no scaling, and the second the releases that allow only growth.
+    """
     exclusive: dict[str, str] = {}
     growing: dict[str, str] = {}
     for name, history in tx.releases.open().items():

@@ -60,12 +60,12 @@ class ShadowRecorder:
     ) -> int:
         """Store changed verdicts, and return the number of new runs. Raises Fenced or StoreUnavailable."""
         try:
-            return self._note(table, services, columns, verdicts, at, fence)
+            return self._record_changed_verdicts(table, services, columns, verdicts, at, fence)
         except FleetError:
             self.forget()  # the cache may now differ from the store
             raise
 
-    def _note(
+    def _record_changed_verdicts(
         self,
         table: BlockTable,
         services: Mapping[str, Service],
@@ -83,7 +83,7 @@ class ShadowRecorder:
             ended |= self._compile(table, services, at)
         if not len(self._rows) and not ended:
             return 0
-        now = self._now(table, columns, verdicts)
+        now = self._current_verdicts(table, columns, verdicts)
         silent = np.isin(now[3], (Reason.NOT_ASKED, Reason.NO_NEWS))  # no new information: the previous verdict stays
         changed = np.flatnonzero((now != self._last).any(axis=0) & ~silent)
         begun = [self._run(table.names[int(self._rows[place])], now[:, place], at) for place in changed]
@@ -106,7 +106,7 @@ class ShadowRecorder:
         names = [*ended, *(name for name in starts if name not in ended)]
         for first in range(0, max(len(names), 1), CHUNK):
             chunk = names[first : first + CHUNK]
-            self._store.transact("shadow", partial(_write, fence, chunk, ended, starts, at))
+            self._store.transact("shadow", partial(_write_shadow_runs, fence, chunk, ended, starts, at))
         self._marked = at
 
     def _load(self, fence: LeaseFence) -> None:
@@ -138,7 +138,7 @@ class ShadowRecorder:
         self._last = np.array(before, np.int64).reshape(len(names), 4).T.copy()
         return dict.fromkeys(self._known.keys() - set(names), at)
 
-    def _now(self, table: BlockTable, columns: Seen, verdicts: Verdicts) -> Ints:
+    def _current_verdicts(self, table: BlockTable, columns: Seen, verdicts: Verdicts) -> Ints:
         """Return this tick's verdicts for the rows in shadow mode: current, desired, raw, reason."""
         rows = self._rows
         found: Ints = np.stack(
@@ -162,7 +162,7 @@ def _verdict(column: Ints) -> _Verdict:
     return current, desired, raw, reason
 
 
-def _write(
+def _write_shadow_runs(
     fence: LeaseFence,
     names: Sequence[str],
     ended: Mapping[str, Micros],

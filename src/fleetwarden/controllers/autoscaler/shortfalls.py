@@ -44,18 +44,20 @@ class ShortfallNotifier(LastingCondition):
         super().__init__(store, Topic.SHORTFALL, _NO_EVIDENCE, RECOVERED)
 
     def note(self, tick: TickSnapshot, columns: Seen, services: Mapping[str, Service], fence: LeaseFence) -> None:
-        """Raises Fenced or StoreUnavailable."""
+        """Track the services kept below their needed count. Raises Fenced or StoreUnavailable."""
         silent = (tick.verdicts.reason == Reason.NOT_PLACED) & (columns.ready >= columns.current)
         short = (tick.verdicts.raw > tick.verdicts.desired) & (tick.verdicts.reason != Reason.SKIP_STOPPED)
         rows = np.flatnonzero(short | silent).tolist()
-        self.update(tick, rows, services, fence, _describe, lambda row: tick.code(row) in (*_CAUSES, _SILENT_REPLICAS))
+        self.update(
+            tick, rows, services, fence, _shortfall_concern, lambda row: tick.code(row) in (*_CAUSES, _SILENT_REPLICAS)
+        )
 
     def _has_lost_cause(self, concern: Concern, services: Mapping[str, Service], /) -> bool:
         service = services.get(concern.subject)
         return concern.facts.get("cause") == _OVERRIDDEN and service is not None and service.count_origin is None
 
 
-def _describe(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:
+def _shortfall_concern(evaluations: Sequence[ServiceEvaluation], minutes: int) -> Concern:
     [evaluation] = evaluations
     name = evaluation.service
     reason = Found.KEPT_FROM_SCALING.of(service=name, minutes=minutes, why=evaluation.reason)

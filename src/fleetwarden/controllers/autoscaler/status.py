@@ -97,7 +97,7 @@ class TickSnapshot:
             "needed": needed,
         }
         until = None if put is None else put.until
-        description = describe_reason(reason, numbers, self._detail(row, name, reason, readings))
+        description = describe_reason(reason, numbers, self._reason_detail(row, name, reason, readings))
         if put is not None:
             description = put.reason
         elif name in self.wanting:
@@ -125,7 +125,7 @@ class TickSnapshot:
             limits={"min": block.min, "max": block.max},
         )
 
-    def _detail(self, row: int, name: str, reason: Reason, readings: list[Reading]) -> str:
+    def _reason_detail(self, row: int, name: str, reason: Reason, readings: list[Reading]) -> str:
         if (pause := self._cooling.get(name)) is not None:
             return pause.reason
         if reason is Reason.NOT_PLACED:
@@ -191,9 +191,9 @@ class StatusWriter:
             del self._known[name]
 
     def note(self, told: TickSnapshot, verdicts: Verdicts, fence: LeaseFence) -> int:
-        """Keep this tick, and write the rows that differ from what is stored; returns how many.
+        """Keep this tick's snapshot, write the status rows that changed, and return their number.
 
-        Raises Fenced, StoreUnavailable; the next tick then writes what this one could not.
+        Raises Fenced or StoreUnavailable. The next tick then writes the rows that were missed.
         """
         before, self._stored, self.told = self._stored, None, told
         table = told.table
@@ -210,7 +210,7 @@ class StatusWriter:
             if self._known.get(name) != state or (before is not None and _reason_changed(before, told, row)):
                 evaluation = told.of(name)
                 assert evaluation is not None
-                fresh.append(_row(evaluation, state, told.used(row)))
+                fresh.append(_status_row(evaluation, state, told.used(row)))
                 self._known.pop(name, None)  # the stored state is unknown after a failed commit
             if len(fresh) == ROWS_PER_WRITE:
                 written += self._write(fresh, fence)
@@ -265,7 +265,9 @@ def _reason_changed(before: TickSnapshot, now: TickSnapshot, row: int) -> bool:
     return old != new and Reason(old).code == Reason(new).code == now.code(row)
 
 
-def _row(evaluation: ServiceEvaluation, state: tuple[str, int, int, int], used: Mapping[str, Micros]) -> AutoscaleRow:
+def _status_row(
+    evaluation: ServiceEvaluation, state: tuple[str, int, int, int], used: Mapping[str, Micros]
+) -> AutoscaleRow:
     code, streak, count, desired = state
     return AutoscaleRow(
         service=evaluation.service,

@@ -37,7 +37,7 @@ _MAY_GROW: Final = (
 
 
 def at_zero(table: BlockTable, pairs: Sequence[Pair], seen: Seen, verdicts: Verdicts) -> dict[Pair, Threshold]:
-    """The signals of services that have or will have no replica, and that demand would start."""
+    """Return the thresholds that would start services that have, or will have, no replica."""
     rows = ((seen.current == 0) | (verdicts.desired == 0)) & np.isin(verdicts.reason, _WAKEABLE) & (table.poll_s == 0)
     numbers = np.flatnonzero(rows[table.pair_row])
     values = table.activation[table.pair_row[numbers]].tolist()
@@ -45,7 +45,7 @@ def at_zero(table: BlockTable, pairs: Sequence[Pair], seen: Seen, verdicts: Verd
 
 
 def of_surges(table: BlockTable, pairs: Sequence[Pair], seen: Seen, verdicts: Verdicts) -> dict[Pair, Threshold]:
-    """The signals of services with `poll_s` that are below their maximum."""
+    """Return the scale-up thresholds of services that set `poll_s` and are below their maximum."""
     rows = (table.poll_s > 0) & (verdicts.desired < table.high) & np.isin(verdicts.reason, _MAY_GROW)
     numbers = np.flatnonzero(rows[table.pair_row])
     row = table.pair_row[numbers]

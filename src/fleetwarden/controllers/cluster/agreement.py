@@ -25,7 +25,7 @@ class HostAgreement:
         def write(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)
-            return _notify(tx) if _is_due(tx) else 0
+            return _update_agreement_concern(tx) if _is_due(tx) else 0
 
         return self._store.transact("host_agreement", write) if self._store.read(_is_due) else 0
 
@@ -37,7 +37,7 @@ def _is_due(tx: Tx) -> bool:
     return bool(difference(profiles)) and is_lasting(profiles, tx.now())
 
 
-def _notify(tx: Tx) -> int:
+def _update_agreement_concern(tx: Tx) -> int:
     if differing := difference(profiles_of_present(tx)):
         reason = Found.HOSTS_DISAGREE.of(difference=differing, consequence=CONSEQUENCE)
         concern = Concern(topic=Topic.CONFIGURATION, name=_NAME, reason=reason, severity="critical", verb=Verb.DOCTOR)

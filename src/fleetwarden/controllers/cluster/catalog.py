@@ -24,7 +24,10 @@ HOST_KEPT: Micros = 7 * 86_400 * SECOND  # after its last heartbeat
 
 
 class StoredCatalog:
-    """`host` is this plane's, or "" if no other plane can use the store."""
+    """The catalog of discovered workloads, kept in the store.
+
+    `host` is this plane's host, or "" if no other plane can use the store.
+    """
 
     def __init__(self, store: Store, host: str) -> None:
         self._store = store
@@ -55,7 +58,7 @@ class StoredCatalog:
             tx.lock_admission(exclusive=True)  # two planes must not give one workload two names
             catalog, changed = compare(tx)
             if changed:
-                _write(tx, catalog)
+                _write_catalog(tx, catalog)
             return catalog
 
         catalog, changed = self._store.read(compare)
@@ -67,7 +70,10 @@ class StoredCatalog:
         return None if names is None else set(zlib.decompress(base64.b64decode(names)).decode().split())
 
     def note_managed(self, names: Collection[str]) -> None:
-        """Raises StoreUnavailable, or Refused for too many."""
+        """Store the names of the services that this host manages.
+
+        Raises StoreUnavailable, or Refused if there are too many names.
+        """
         text = base64.b64encode(zlib.compress(" ".join(sorted(names)).encode())).decode()
         self._store.transact("discovery", lambda tx: tx.facts.put(f"{MANAGED}:{self._host}", text))
 
@@ -76,7 +82,7 @@ class StoredCatalog:
         stored = self._read(tx)
         workloads = {workload for each in stored.listings if each.host == host for workload in each.entries}
         others = tuple(each for each in stored.listings if each.host != host)
-        _write(tx, msgspec.structs.replace(stored, listings=others))
+        _write_catalog(tx, msgspec.structs.replace(stored, listings=others))
         return sorted(stored.names[each].name for each in workloads & stored.names.keys())
 
     def _read(self, tx: Tx) -> Catalog:
@@ -89,7 +95,7 @@ class StoredCatalog:
         return self._cached[1]
 
 
-def _write(tx: Tx, catalog: Catalog) -> None:
+def _write_catalog(tx: Tx, catalog: Catalog) -> None:
     text = base64.b64encode(zlib.compress(msgspec.json.encode(catalog))).decode()
     starts = range(0, len(text), PART_CHARACTERS)
     for number, start in enumerate(starts):

@@ -94,7 +94,7 @@ def begin(
         signal=signal,
         change=change,
     )
-    _write(tx, begun, summary, plain(begun))
+    _store_revision(tx, begun, summary, plain(begun))
     return begun
 
 
@@ -110,10 +110,10 @@ def finish(
         intent_id=intent.intent_id, revision=intent.revision, status=status, fence=intent.fence, evidence=evidence
     )
     summary = f"{status.value}: {note}" if note else status.value
-    _write(tx, msgspec.structs.replace(stored, outcome=outcome), summary, {"outcome": plain(outcome)})
+    _store_revision(tx, msgspec.structs.replace(stored, outcome=outcome), summary, {"outcome": plain(outcome)})
 
 
-def _write(tx: Tx, revision: Revision, summary: str, detail: Mapping[str, JsonValue]) -> None:
+def _store_revision(tx: Tx, revision: Revision, summary: str, detail: Mapping[str, JsonValue]) -> None:
     intent = revision.intent
     if problems := chain_problems(intent, revision.decision, revision.execution, revision.outcome):
         raise Refused(f"{intent.decision_id} has an inconsistent lifecycle chain: {'; '.join(problems)}")

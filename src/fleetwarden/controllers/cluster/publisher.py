@@ -28,7 +28,7 @@ PROBLEM_MAX = 500
 
 
 def published_elsewhere(host: str) -> Callable[[Tx, Sequence[Service]], Mapping[str, ObservedService]]:
-    """Observations of services on other hosts, as published by the planes of those hosts."""
+    """Return a reader of the observations that other hosts' planes publish for their services."""
 
     def read(tx: Tx, services: Sequence[Service]) -> Mapping[str, ObservedService]:
         owners = {service.name: service.host for service in services if service.host is not None}
@@ -99,7 +99,7 @@ class Publisher:
             log.info("a newer observation is already published", host=self._host)
         return bool(changed)
 
-    def _profile(self, observation: Observation) -> HostProfile:
+    def _host_profile(self, observation: Observation) -> HostProfile:
         configuration = self._configuration.current()
         selectors = configuration.last_good_fleet.selectors
         return HostProfile(
@@ -116,7 +116,7 @@ class Publisher:
                 self._configuration.runs_here(tx, name)
         changed = tx.hosts.publish(self._host, self._holder, observation.at, own)
         if changed is not None:
-            publish_profile(tx, self._host, self._profile(observation))
+            publish_profile(tx, self._host, self._host_profile(observation))
         if changed:
             tx.after_commit(self._wakes.waker(LEADER))
         return changed

@@ -39,17 +39,20 @@ class ShardPlacement:
         self._agreed: tuple[int, OutcomeEvidence] | None = None  # a revision, and the first observation that matched
 
     def run(self, fence: LeaseFence | None) -> int:
-        """One pass; returns the number of shards moved. A quiet one only reads. Raises Fenced or StoreUnavailable."""
+        """Assign shards to the live planes, and return the number of shards moved.
+
+        A pass with nothing to do only reads. Raises Fenced or StoreUnavailable.
+        """
         assert fence is not None
         leases, last = self._store.read(self._state)
         if RECONCILER in leases.unsharded:
             if leases.shards:
-                self._store.transact("revoke_shards", partial(self._revoke, fence))
+                self._store.transact("revoke_shards", partial(self._revoke_all_shards, fence))
             return 0
         if self._moves(leases, last):
-            return self._store.transact("place_shards", partial(self._place, fence))
+            return self._store.transact("place_shards", partial(self._move_shards, fence))
         if last is not None and last.outcome is None:
-            self._verify(last, leases, fence)
+            self._finish_if_converged(last, leases, fence)
         return 0
 
     def _state(self, tx: Tx) -> tuple[ShardLeases, Revision | None]:
@@ -61,13 +64,13 @@ class ShardPlacement:
         settled = last is None or last.outcome is not None
         return sharding.place(leases.owners, self._count, leases.planes, moves_max=MOVES_MAX if settled else 0)
 
-    def _revoke(self, fence: LeaseFence, tx: Tx) -> None:
+    def _revoke_all_shards(self, fence: LeaseFence, tx: Tx) -> None:
         """Fence all owners, because a plane without shards has taken over the fleet."""
         tx.leases.check(fence)
         for lease in ShardLeases(tx, self._count).shards.values():
             tx.leases.release(lease.fence)
 
-    def _place(self, fence: LeaseFence, tx: Tx) -> int:
+    def _move_shards(self, fence: LeaseFence, tx: Tx) -> int:
         tx.leases.check(fence)
         leases, last = self._state(tx)
         moves = self._moves(leases, last)
@@ -96,8 +99,8 @@ class ShardPlacement:
         tx.after_commit(self._wakes.waker(shards.CADENCE))
         return len(moves)
 
-    def _verify(self, revision: Revision, leases: ShardLeases, fence: LeaseFence) -> None:
-        """A revision has converged when two observations show every shard renewed by its owner."""
+    def _finish_if_converged(self, revision: Revision, leases: ShardLeases, fence: LeaseFence) -> None:
+        """Mark the revision converged once two observations show every shard renewed by its owner."""
         ready = sum(
             lease.expires_at > max(leases.now, lease.acquired_at + self._ttl) for lease in leases.shards.values()
         )

@@ -91,7 +91,9 @@ class ShardMember:
         """Renew the leases when due, and wake the passes if the shards have changed. Raises StoreUnavailable."""
         leases = self.read()
         renew_before = leases.now + self._ttl - self._ttl // RENEWALS_PER_TTL
-        due = self._holder not in leases.planes or any(lease.expires_at < renew_before for lease in self._own(leases))
+        due = self._holder not in leases.planes or any(
+            lease.expires_at < renew_before for lease in self._own_leases(leases)
+        )
         if due and not self._hung():
             self._store.transact("renew_shards", self._renew)
         if (fence := self._joint(leases)) != self._announced:
@@ -103,7 +105,7 @@ class ShardMember:
         """Release all leases, so that the shards move at once. If that fails, they expire."""
 
         def run(tx: Tx) -> None:
-            for lease in self._own(ShardLeases(tx, self.count)):
+            for lease in self._own_leases(ShardLeases(tx, self.count)):
                 tx.leases.release(lease.fence)
             tx.after_commit(self._wakes.waker(Cadence.SHARD_PLACEMENT))
 
@@ -123,7 +125,7 @@ class ShardMember:
         return 0 if self._announced is None else len(sharding.lease_names(self._announced))
 
     def warnings(self) -> list[str]:
-        """Warn of unowned shards and other shard counts. Raises StoreUnavailable."""
+        """Return warnings about unowned shards and differing shard counts. Raises StoreUnavailable."""
         leases, warnings = self.read(), []
         if leases.mismatched:
             hosts = ", ".join(sorted(set(map(host_of, leases.mismatched))))
@@ -132,7 +134,7 @@ class ShardMember:
             warnings.append(f"{unowned} of {self.count} shards have no owner: their services wait for shard placement")
         return warnings
 
-    def _own(self, leases: ShardLeases) -> Sequence[Lease]:
+    def _own_leases(self, leases: ShardLeases) -> Sequence[Lease]:
         return [
             lease
             for lease in leases.all

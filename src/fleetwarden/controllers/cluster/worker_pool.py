@@ -55,13 +55,16 @@ class WorkerPoolSizer:
         executor.workers = least
 
     def run(self) -> int:
-        """One pass, on the plane that executes; returns the pool's size. Raises StoreUnavailable."""
+        """Resize the worker pool to suit the queue depth, and return the pool's size.
+
+        Runs on the plane that executes. Raises StoreUnavailable.
+        """
         now, depth = self._store.read(lambda tx: (tx.now(), self._queue_depth(tx)))
-        desired = self._desired(depth, now)
+        desired = self._desired_size(depth, now)
         if desired != self._executor.workers:
             self._store.transact("size_worker_pool", partial(self._resize, depth, desired))
         elif self._pending is not None:
-            self._verify(self._pending, now)
+            self._finish_if_converged(self._pending, now)
         return self._executor.workers
 
     def _queue_depth(self, tx: Tx) -> int:
@@ -69,7 +72,7 @@ class WorkerPoolSizer:
         prepared = tx.outbox.prepared(self._host, after=0, limit=LOOKAHEAD * self._most)
         return len(self._executor.executing() | {record.seq for record in prepared if self._accepts(record)})
 
-    def _desired(self, depth: int, now: Micros) -> int:
+    def _desired_size(self, depth: int, now: Micros) -> int:
         size, needed = self._executor.workers, min(max(depth, self._least), self._most)
         if needed >= size:
             self._slack_since = None
@@ -103,8 +106,8 @@ class WorkerPoolSizer:
 
         tx.after_commit(apply)
 
-    def _verify(self, revision: Revision, now: Micros) -> None:
-        """A revision has converged when two observations show no more calls than the pool's size."""
+    def _finish_if_converged(self, revision: Revision, now: Micros) -> None:
+        """Mark the revision converged once two observations show no more calls than the pool's size."""
         size = self._executor.workers
         total = max(size, len(self._executor.executing()))
         seen = OutcomeEvidence(observed_at=now, ready=size, total=total, source=EXECUTOR)

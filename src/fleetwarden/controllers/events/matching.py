@@ -30,10 +30,10 @@ class EventMatcher:
 
     def placed(self, events: Sequence[FleetEvent]) -> list[FleetEvent]:
         """Return the events, each with its service or None."""
-        matcher = self._current()
+        matcher = self._current_matcher()
         return [msgspec.structs.replace(event, service=matcher.service_of(event)) for event in events]
 
-    def _current(self) -> Matcher:
+    def _current_matcher(self) -> Matcher:
         fleet = self._configuration.current().last_good_fleet
         with self._lock:
             if fleet is not self._fleet:
@@ -56,7 +56,7 @@ def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
     """
     monitor = event.labels.get("monitor_id") if event.source == "uptime-kuma" else None
     if monitor and event.phase is not Phase.NOTE:
-        return store.read(lambda tx: _of_monitor(tx, event, monitor))
+        return store.read(lambda tx: _match_monitor_alert(tx, event, monitor))
     if not event.resolved or event.format == event.source:
         return event
 
@@ -71,7 +71,8 @@ def with_open_identity(store: Store, event: FleetEvent) -> FleetEvent:
     return store.read(find)
 
 
-def _of_monitor(tx: Tx, event: FleetEvent, monitor: str) -> FleetEvent:
+def _match_monitor_alert(tx: Tx, event: FleetEvent, monitor: str) -> FleetEvent:
+    """Give the event the fingerprint of the open alert with the same monitor id, if there is one."""
     if any(state.firing for state in tx.events.states_of([event.alert]).values()):
         return event
     for opened in _openers(tx, event, tx.events.alerts([event.service]) if event.service else ()):

@@ -151,7 +151,7 @@ class IngestQueue:
 
     def _commit(self, batch: Sequence[Ticket]) -> None:
         try:
-            self._together(batch)
+            self._commit_together(batch)
         except (Retryable, OutcomeUnknown) as error:
             self._failed(batch, error)
         except FleetError as error:
@@ -161,7 +161,7 @@ class IngestQueue:
             for ticket in batch:  # one body was refused, so retry each separately
                 self._commit([ticket])
 
-    def _together(self, batch: Sequence[Ticket]) -> None:
+    def _commit_together(self, batch: Sequence[Ticket]) -> None:
         events = self._placed([event for queued in batch for event in queued.events])
 
         def run(tx: Tx) -> Sequence[Receipt]:
@@ -170,14 +170,14 @@ class IngestQueue:
             return stored
 
         receipts = self._store.transact("events", run)
-        self._count(receipts)
+        self._count_accepted(receipts)
         self.duplicates += sum(receipt.duplicate for receipt in receipts)
         at = 0
         for ticket in batch:
             ticket.done.set_result(list(receipts[at : at + len(ticket.events)]))
             at += len(ticket.events)
 
-    def _count(self, made: Sequence[Receipt]) -> None:
+    def _count_accepted(self, made: Sequence[Receipt]) -> None:
         found = Counter((receipt.event.source, receipt.event.severity) for receipt in made if not receipt.duplicate)
         for (source, severity), number in found.items():
             key = (source, severity.value)

@@ -71,7 +71,7 @@ class Batcher[Item, Result]:
         if queued:
             self._follow(ticket)
         if ticket.state is _State.LEADING:
-            self._lead(ticket)
+            self._commit_as_leader(ticket)
         if ticket.state is _State.UNKNOWN:
             raise OutcomeUnknown(f"it is not known whether the batch of {self._name!r} was committed")
         if ticket.state is _State.ALONE:
@@ -90,11 +90,11 @@ class Batcher[Item, Result]:
         while not self._wait(ticket.woken, _COMMIT_WAIT_S):
             log.warning("batch still uncommitted", transaction=self._name)
 
-    def _lead(self, leader: _Ticket[Item, Result]) -> None:
+    def _commit_as_leader(self, leader: _Ticket[Item, Result]) -> None:
         batch = [leader]
 
         def run(tx: Tx) -> Sequence[Result]:
-            self._fill(batch)  # here, to include the items that arrived while waiting for a connection
+            self._fill_batch(batch)  # here, to include the items that arrived while waiting for a connection
             return self._work(tx, leader.fence, [ticket.item for ticket in batch])
 
         end = _State.UNKNOWN
@@ -110,7 +110,7 @@ class Batcher[Item, Result]:
         finally:
             self._hand_over(batch, end)
 
-    def _fill(self, batch: list[_Ticket[Item, Result]]) -> None:
+    def _fill_batch(self, batch: list[_Ticket[Item, Result]]) -> None:
         with self._lock:
             for ticket in [ticket for ticket in self._queue if ticket.fence == batch[0].fence][
                 : BATCH_MAX - len(batch)

@@ -263,9 +263,9 @@ class Executor:
         except Exception:  # adapter error before commit 1: the record is retried until it expires
             log.exception("action stopped", action=record.id)
         finally:
-            self._release([record.seq], wait_s=wait_s)
+            self._release_slots([record.seq], wait_s=wait_s)
 
-    def _release(self, seqs: Sequence[int], *, wait_s: float = 0.0) -> None:
+    def _release_slots(self, seqs: Sequence[int], *, wait_s: float = 0.0) -> None:
         """Free the records' slots, unless that was done already."""
         with self._lock:
             was_full = len(self._busy) >= self.workers and not self._busy.isdisjoint(seqs)
@@ -284,7 +284,7 @@ class Executor:
             fleet = self._effective_fleet([record])
         service = fleet.services.get(record.request.target)
         actuator = self._actuator(record, service)
-        plan = self._plan(record, service, actuator)
+        plan = self._plan_call(record, service, actuator)
         dependencies = {} if service is None else self._observe_dependencies(service, fleet.services)
         observed = None if service is None else self._observations.observe_one(service)
         captured = self._capturing.before(record, service)
@@ -346,7 +346,7 @@ class Executor:
             return self._dry_run
         return self._actuators.get(service.substrate, self._dry_run)
 
-    def _plan(self, record: OutboxRecord, service: Service | None, actuator: FleetActuator) -> CallPlan:
+    def _plan_call(self, record: OutboxRecord, service: Service | None, actuator: FleetActuator) -> CallPlan:
         request = record.request
         if service is None:
             return CallPlan(gap_us=0, deadline_us=0, lateness_us=0, final_if_acknowledged=True)
@@ -443,5 +443,5 @@ class Executor:
             )
         ended = [(record, outcome) for record, outcome in calls if isinstance(outcome, Outcome)]
         tx.after_commit(partial(self._requeue, [record.request.target for record, outcome in ended if outcome.ok]))
-        tx.after_commit(partial(self._release, [record.seq for record, _ in ended]))  # one pass refills them all
+        tx.after_commit(partial(self._release_slots, [record.seq for record, _ in ended]))  # one pass refills them all
         return [None] * len(calls)

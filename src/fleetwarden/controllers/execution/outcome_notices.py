@@ -35,7 +35,7 @@ def notify_of_outcome(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Ou
     if settled_by:
         tx.journal.notify(notice, topic="recovery")
     elif to is OutboxState.RECOVERY_PENDING:
-        concerns.report(tx, _unknown(notice))
+        concerns.report(tx, _unknown_outcome_concern(notice))
     else:
         tx.journal.notify(notice)
     if harm := outcome.evidence.get(SIDE_EFFECT):
@@ -46,7 +46,7 @@ def notify_of_outcome(tx: Tx, record: OutboxRecord, to: OutboxState, outcome: Ou
         concerns.close(tx, Topic.UNKNOWN_OUTCOME, record.id, settled, actor=actor)
 
 
-def _unknown(notice: Notice) -> Concern:
+def _unknown_outcome_concern(notice: Notice) -> Concern:
     return Concern(
         topic=Topic.UNKNOWN_OUTCOME,
         name=notice.ref,

@@ -133,7 +133,9 @@ def commit_one(
     checked: list[Preflight] = []
     fenced: list[Candidate] = []
     for candidate in candidates:
-        checked.append(_fence(context, candidate, fence, limits, too_late(candidate, fenced), exclusive=exclusive))
+        checked.append(
+            _check_and_fence(context, candidate, fence, limits, too_late(candidate, fenced), exclusive=exclusive)
+        )
         if checked[-1].result is PreflightResult.RUNNING:
             keep(tx, candidate.record.seq, candidate.captured)
             fenced.append(candidate)
@@ -142,7 +144,7 @@ def commit_one(
     return checked
 
 
-def _fence(
+def _check_and_fence(
     context: PolicyContext,
     candidate: Candidate,
     fence: LeaseFence,
@@ -176,7 +178,7 @@ def _fence(
         problem = report_inconsistency(tx, subject.intent, tx.decisions.get(record.decision_seq), record)
         block = subject.blocked(Cause.INVALID, problem or None)
     if block is not None:
-        return _blocked(tx, record, subject, block)
+        return _wait_or_abandon(tx, record, subject, block)
     request, ruling = subject.request, subject.ruling
     assert ruling is not None
     assert candidate.service is not None
@@ -255,10 +257,11 @@ def _notify(tx: Tx, record: OutboxRecord) -> None:
     tx.journal.notify(notice)
 
 
-def _blocked(tx: Tx, record: OutboxRecord, subject: Subject, block: Block) -> Preflight:
-    """Leave the record waiting, or abandon it.
+def _wait_or_abandon(tx: Tx, record: OutboxRecord, subject: Subject, block: Block) -> Preflight:
+    """Leave a blocked record waiting, or abandon it.
 
-    A request that policy now holds back gives up its authorisation, so that its target is free. An intent keeps it.
+    A request that policy now blocks gives up its authorisation, so that its target is free. An intent keeps its
+    authorisation.
     """
     by_policy = subject.ruling is not None and not subject.ruling.allows
     reason = f"refused by the preflight check: {block.reason}" if by_policy else block.reason

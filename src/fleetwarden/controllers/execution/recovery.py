@@ -99,7 +99,7 @@ class Recovery:
         for record in pending:
             if record.state is OutboxState.PREPARED:
                 if not self._ours(record):
-                    self._drop(record, fence)
+                    self._abandon_expired(record, fence)
                 continue
             if record.state is OutboxState.RUNNING and not self._mark(record, fence):
                 continue
@@ -115,7 +115,7 @@ class Recovery:
     def _ours(self, record: OutboxRecord) -> bool:
         return not self._host or record.host in ("", self._host)
 
-    def _drop(self, record: OutboxRecord, fence: LeaseFence) -> None:
+    def _abandon_expired(self, record: OutboxRecord, fence: LeaseFence) -> None:
         """Abandon another host's expired authorisation, since that host may have no plane left to do so."""
 
         def run(tx: Tx) -> None:
@@ -183,7 +183,7 @@ class Recovery:
             known = tx.outbox.get(seq)
             if known.state is not OutboxState.RECOVERY_PENDING:
                 return 0
-            self._write(tx, known, judgement, by="evidence")
+            self._end_with_judgement(tx, known, judgement, by="evidence")
             return 1
 
         return self._store.transact("settle", run)
@@ -220,11 +220,11 @@ class Recovery:
                     hint=f"after {rfc3339(record.horizon_at)}",
                 )
             judgement = Judgement(done=succeeded, reason=reason, code="" if succeeded else "settled_failed")
-            return self._write(tx, record, judgement, by=by)
+            return self._end_with_judgement(tx, record, judgement, by=by)
 
         return self._store.transact("settle_by_person", run)
 
-    def _write(self, tx: Tx, record: OutboxRecord, judgement: Judgement, *, by: str) -> OutboxRecord:
+    def _end_with_judgement(self, tx: Tx, record: OutboxRecord, judgement: Judgement, *, by: str) -> OutboxRecord:
         done = bool(judgement.done)
         outcome = Outcome(
             ok=done,

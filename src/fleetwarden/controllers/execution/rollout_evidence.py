@@ -40,7 +40,7 @@ Signals = Callable[[list[Pair], Micros], Mapping[Pair, Reading]]
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What was gathered for one turn of a rollout."""
+    """The signal checks, dependency state and work in progress gathered for one turn of a rollout."""
 
     judge: Callable[[Rollout], Rollout]  # applies the service's signal checks
     outage: str  # describes a dependency that is down, or ""
@@ -88,10 +88,10 @@ class RolloutEvidence:
             judge=self._judge(record, service, view, at, outage),
             outage=outage,
             database_in_doubt=record.request.kind == Kind.DEPLOY and self._blames_database(service, view, suspects),
-            work=self._work(record, service, view),  # last, since work may begin at any moment
+            work=self._measure_work(record, service, view),  # last, since work may begin at any moment
         )
 
-    def _work(self, record: OutboxRecord, service: Service, view: View) -> Work:
+    def _measure_work(self, record: OutboxRecord, service: Service, view: View) -> Work:
         assert record.rollout is not None
         seen = self._observations.last_of(service.name) if view.data and not record.rollout.stopped else None
         if seen is not None and seen.stopping:

@@ -60,7 +60,7 @@ _UNKNOWN = Outcome(ok=False, unknown_outcome=True, code="no_response", detail="i
 
 @dataclass(frozen=True, slots=True)
 class _Turn:
-    """What was gathered for one decision. `at` is the store's time before the view."""
+    """The inputs to one decision of a rollout. `at` is the store's time before the view was read."""
 
     record: OutboxRecord
     service: Service
@@ -131,7 +131,7 @@ class RolloutController:
         with self._lock:
             return stranded_services(self._last_stored.values())
 
-    def _remember(self, record: OutboxRecord) -> None:
+    def _cache_if_running(self, record: OutboxRecord) -> None:
         with self._lock:
             if record.state is OutboxState.RUNNING:
                 self._last_stored[record.seq] = record
@@ -152,7 +152,7 @@ class RolloutController:
             self.dispatch(record, fence)
 
     def dispatch(self, record: OutboxRecord, fence: LeaseFence) -> None:
-        """Hand the rollout to a thread that takes its turns, unless it has been handed to one already."""
+        """Hand the rollout to a thread that takes its turns, unless a thread already has it."""
         self._dispatch(record.seq, is_urgent(record.request), fence, wakes=False)
 
     def _wake(self, seq: int, urgent: bool, fence: LeaseFence) -> None:
@@ -178,7 +178,7 @@ class RolloutController:
             return of_same_priority > THREADS
 
     def wind_down(self, timeout_s: float) -> None:
-        """Prepare for the plane's exit: begin no further replica, and leave the rest of each rollout to the next plane.
+        """Prepare for the plane's exit: begin no further replica, and leave the rest to the next plane.
 
         Wait up to `timeout_s` while a step is in flight, or a replica is out of service until its rollout goes on.
         """
@@ -199,7 +199,7 @@ class RolloutController:
         """Take one rollout's turns in this thread, until the rollout ends or its wait is left to the next pass."""
         try:
             stepped_at = self._clock.monotonic() - LINGER_S  # so that a wait without a step before it does not linger
-            while (rollout := self._turn(seq, fence)) is not None:
+            while (rollout := self._take_turn(seq, fence)) is not None:
                 if rollout.wait is None:
                     stepped_at = self._clock.monotonic()
                     continue
@@ -222,7 +222,7 @@ class RolloutController:
             if is_woken:
                 self._wake(seq, urgent, fence)
 
-    def _turn(self, seq: int, fence: LeaseFence) -> Rollout | None:
+    def _take_turn(self, seq: int, fence: LeaseFence) -> Rollout | None:
         """Take one turn: view the replicas, decide, and perform the step if there is one.
 
         Return the rollout's new state, or None if the rollout has ended or can do nothing more in this pass.
@@ -236,7 +236,7 @@ class RolloutController:
             return record, fleet.services.get(record.request.target), tx.now(), is_invalid
 
         record, service, at, entry_is_invalid = self._store.read(read)
-        self._remember(record)
+        self._cache_if_running(record)
         if record.state is not OutboxState.RUNNING or record.rollout is None:
             return None
         if record.rollout.step is not None:  # an earlier turn has not learnt the outcome of its step
@@ -261,7 +261,7 @@ class RolloutController:
         return self._act(_Turn(record, service, at, view, evidence, inputs), fence)
 
     def _act(self, turn: _Turn, fence: LeaseFence) -> Rollout | None:
-        """Decide on what the turn has gathered, store the decision, and perform its step. Returns as `_turn` does."""
+        """Decide on what the turn has gathered, store the decision, and perform its step. Returns like `_take_turn`."""
         decided, is_unchanged = self._store.read(partial(self._preview, turn))
         if decided is None or is_unchanged:
             return decided
@@ -270,7 +270,7 @@ class RolloutController:
         if stored is None:
             return None
         assert stored.rollout is not None
-        self._remember(stored)
+        self._cache_if_running(stored)
         if stored.idle:  # the decision was to wait
             return stored.rollout
         outcome = self._perform(stored, turn.service, fence, fencing_began)

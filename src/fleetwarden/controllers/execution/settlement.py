@@ -93,7 +93,7 @@ def end_record(
             output=outcome.output,
             started_at=record.started_at,
             finished_at=tx.now(),
-            evidence=_evidence(tx, record, outcome, settled_by),
+            evidence=_outcome_evidence(tx, record, outcome, settled_by),
         )
     )
     if to is not OutboxState.RECOVERY_PENDING and record.approval_seq is not None:
@@ -175,7 +175,7 @@ def unfence(tx: Tx, record: OutboxRecord, reason: str) -> None:
         tx.journal.notify(notice)
 
 
-def _evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -> Mapping[str, JsonValue]:
+def _outcome_evidence(tx: Tx, record: OutboxRecord, outcome: Outcome, settled_by: str) -> Mapping[str, JsonValue]:
     evidence: dict[str, JsonValue] = {"before": dict(record.request.evidence.facts), **outcome.evidence}
     captured = tx.captures.digest_of(record.seq) if record.request.kind in CAPTURED else None
     if captured is not None:

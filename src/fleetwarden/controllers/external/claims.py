@@ -93,7 +93,7 @@ class ClaimService:
             action = read_external(tx, decision_seq, self.limits)
             if action.stage.state is not ExternalState.AUTHORISED:
                 return action
-            _, block = _check(inputs.open(tx, [action.request.target]), action)
+            _, block = _check_preconditions(inputs.open(tx, [action.request.target]), action)
             if block is None:
                 return action
             blocked_stage = Stage(state=ExternalState.HELD, reason=block.reason, until=action.stage.until)
@@ -128,16 +128,16 @@ class ClaimService:
         """
         if (refused := _not_authorised(action)) is not None:
             return refused
-        tx, (ruling, block) = context.tx, _check(context, action)
+        tx, (ruling, block) = context.tx, _check_preconditions(context, action)
         if block is not None:
             return _busy(block) if ruling is None else _refused(tx, action, ruling)
         assert ruling is not None
-        record = self._begin(tx, action, ruling, by)
+        record = self._prepare_and_start(tx, action, ruling, by)
         if ruling.verdict is Verdict.ALLOW_NOTIFY:
             _notify(tx, record, by)
         return record
 
-    def _begin(self, tx: Tx, action: ExternalAction, ruling: Ruling | None, by: str) -> OutboxRecord:
+    def _prepare_and_start(self, tx: Tx, action: ExternalAction, ruling: Ruling | None, by: str) -> OutboxRecord:
         """Prepare and start the record in one transaction, so that it is never visible as prepared."""
         decision = action.decision
         if action.approval is not None:
@@ -208,10 +208,10 @@ class ClaimService:
             if record is None or action.stage.state not in _OPEN:
                 if (refused := _not_authorised(action, reporting=True)) is not None:
                     raise refused
-                ruling, block = _check(inputs.open(tx, [action.request.target]), action)
+                ruling, block = _check_preconditions(inputs.open(tx, [action.request.target]), action)
                 if block is not None and ruling is None:
                     raise _busy(block)
-                record = self._begin(tx, action, None, by)
+                record = self._prepare_and_start(tx, action, None, by)
             self.end(tx, record, outcome, by=by)
             return read_external(tx, decision_seq, self.limits)
 
@@ -276,8 +276,8 @@ def _not_authorised(action: ExternalAction, *, reporting: bool = False) -> Confl
     return Conflict(f"{decision.id} is {state.value}: {action.stage.reason}", code="not_authorised")
 
 
-def _check(context: PolicyContext, action: ExternalAction) -> tuple[Ruling | None, Block | None]:
-    """The preconditions of a claim. There is no ruling if the target is busy with another action."""
+def _check_preconditions(context: PolicyContext, action: ExternalAction) -> tuple[Ruling | None, Block | None]:
+    """Return the ruling and the block of a claim. A target that is busy gives no ruling."""
     subject = preconditions.Subject(action.request, approval=action.approval, decision_seq=action.decision.seq)
     block = preconditions.first_block(context, subject, preconditions.Stage.CLAIM)
     return subject.ruling, block

@@ -64,7 +64,9 @@ class RolloutGate:
     def ask(self, request: ActionRequest) -> GateAnswer:
         """Return the verdict for this revision. Raises StoreUnavailable, which counts as closed."""
         inputs = PolicyInputs(self._configuration)
-        known = self._store.transact("gate", lambda tx: self._known(tx, request, inputs) or _key(tx, request))
+        known = self._store.transact(
+            "gate", lambda tx: self._verdict_from_ledger(tx, request, inputs) or _idempotency_key(tx, request)
+        )
         if isinstance(known, GateAnswer):
             return known
         request = msgspec.structs.replace(request, key=known)
@@ -73,7 +75,7 @@ class RolloutGate:
             AdmissionResult.QUEUED,
             AdmissionResult.DENIED,
         ):  # claim it now, so that nobody else can
-            used = self._store.transact("gate", lambda tx: self._known(tx, request, inputs))
+            used = self._store.transact("gate", lambda tx: self._verdict_from_ledger(tx, request, inputs))
             if used is not None:
                 return used
         if admission.answer is AdmissionResult.ALLOWED:
@@ -82,14 +84,14 @@ class RolloutGate:
             go=False, reason=admission.reason, decision=admission.decision, approval=admission.approval, fresh=True
         )
 
-    def _known(self, tx: Tx, request: ActionRequest, inputs: PolicyInputs) -> GateAnswer | None:
-        """Derive the verdict from this revision's last decision, or return None if a new one is needed."""
+    def _verdict_from_ledger(self, tx: Tx, request: ActionRequest, inputs: PolicyInputs) -> GateAnswer | None:
+        """Derive the verdict from this revision's last decision, or return None if a new decision is needed."""
         context = inputs.open(tx, [request.target], lock=Lock.EXCLUSIVE)
         last = _last(tx, request)
         if last is None:
             return _of_another(tx, request)
         if last.verdict is Verdict.DENY:
-            return self._denied_still(context, request, last)
+            return self._repeat_unchanged_denial(context, request, last)
         if last.approval_seq is None:
             return self._allowed(context, request, last) if last.verdict in _YES else None
         approval = tx.approvals.get(last.approval_seq)
@@ -119,7 +121,9 @@ class RolloutGate:
             return self._use(context, last, request)
         return None
 
-    def _denied_still(self, context: PolicyContext, request: ActionRequest, last: ActionDecision) -> GateAnswer | None:
+    def _repeat_unchanged_denial(
+        self, context: PolicyContext, request: ActionRequest, last: ActionDecision
+    ) -> GateAnswer | None:
         if context.tx.now() - last.at >= REPEAT_AFTER:
             return None
         now = context.evaluate(request, exclude=last.seq)
@@ -175,7 +179,10 @@ class RolloutGate:
 
 
 def _names_its_revision(request: ActionRequest) -> bool:
-    """Before a rollout is progressing, Flagger sends the checksum of the previous revision."""
+    """Whether the request's checksum is that of the revision being rolled out.
+
+    Before a rollout is progressing, Flagger sends the checksum of the previous revision.
+    """
     return request.evidence.facts.get("phase", "") in ("", "Progressing")
 
 
@@ -189,7 +196,7 @@ def _last(tx: Tx, request: ActionRequest) -> ActionDecision | None:
     )
 
 
-def _key(tx: Tx, request: ActionRequest) -> str:
+def _idempotency_key(tx: Tx, request: ActionRequest) -> str:
     """Derive an idempotency key from the last decision, so that concurrent polls are decided once."""
     last = _last(tx, request)
     key_digest = digest(["gate", request.requested_by, request.digest(), 0 if last is None else last.seq])

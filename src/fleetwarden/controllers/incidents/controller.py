@@ -40,7 +40,7 @@ class IncidentController:
         """Make one pass, and return the number of incidents that changed. Raises StoreUnavailable or Fenced."""
         if not self._store.read(_changes):
             return 0
-        return self._store.transact("incidents", partial(_write, fence))
+        return self._store.transact("incidents", partial(_update_incidents, fence))
 
 
 def _changes(tx: Tx) -> list[tuple[Group, Mapping[str, int]]]:
@@ -70,7 +70,7 @@ def _is_current(group: Group, assigned: Mapping[str, int], now: Micros) -> bool:
     return lifecycle.advanced(group, now) == incident and not notifying.severity_due(incident, group, now)
 
 
-def _write(fence: LeaseFence | None, tx: Tx) -> int:
+def _update_incidents(fence: LeaseFence | None, tx: Tx) -> int:
     """Bring every outdated incident up to date, and return how many groups have changed."""
     if fence is not None:
         tx.leases.check(fence)

@@ -61,7 +61,7 @@ class OutputReader:
         captured = self._captures.of_replica(service, failed.id, crashed=was_restarted)
         was_replaced = bool(failed.version) and any(each["version"] not in ("", failed.version) for each in captured)
         if was_replaced:
-            kept = self._store.read(lambda tx: _kept_by_rollback(tx, service.name))
+            kept = self._store.read(lambda tx: _output_saved_by_rollback(tx, service.name))
             captured = [each for each in kept if (each["id"], each["version"]) == (failed.id, failed.version)]
         capture = next((each for each in captured if each["lines"] or each.get("warnings")), None)
         if capture is None:
@@ -114,7 +114,7 @@ def _is_stopped_for_snapshot(replica: ObservedInstance) -> bool:
     return (replica.started_at or 0) < (replica.starting_since or 0)
 
 
-def _kept_by_rollback(tx: Tx, service: str) -> list[Mapping[str, JsonValue]]:
+def _output_saved_by_rollback(tx: Tx, service: str) -> list[Mapping[str, JsonValue]]:
     """If the service's newest release is a rollback, return the output that it saved from the replaced replicas."""
     releases = tx.releases.of(service).releases
     newest = releases[0] if releases else None

@@ -111,7 +111,10 @@ class FaultRecorder:
     def _report_concerns(
         self, files: Configuration, seen: Mapping[str, ObservedService], known: Mapping[str, Fault]
     ) -> None:
-        """Warn of what opens no incident. A concern stays open while its service cannot be observed."""
+        """Report the conditions that open no incident as concerns.
+
+        A concern stays open while its service cannot be observed.
+        """
         services = files.fleet.services
         found = [warnings.presumed_job(name, seen[name]) for name in self._presumed_jobs]
         for name, observed in seen.items():

@@ -24,18 +24,21 @@ def found_in(name: str, seen: ObservedService, *, is_left_alone: bool) -> Iterat
     if seen.lost_snapshots:
         reason = Found.COPIES_VANISHED.of(service=name, copies=seen.lost_snapshots)
         yield _concern(Topic.LOST_SNAPSHOTS, name, reason, listed(seen.lost_snapshots), Verb.LIST_SNAPSHOTS)
-    if not is_left_alone and (crashes := _crashes(name, seen)) is not None:
+    if not is_left_alone and (crashes := _crash_concern(name, seen)) is not None:
         yield crashes
 
 
 def presumed_job(name: str, seen: ObservedService) -> Concern:
-    """A workload that has exited and is not restarted. A recreated one has a new uid, and so is reported again."""
+    """Return the concern for a workload that has exited and is presumed to be a job.
+
+    Such a workload is not restarted. A recreated workload has a new uid, and so is reported again.
+    """
     reason = Found.TAKEN_FOR_JOB.of(service=name, state=Availability.PRESUMED_JOB.exemption)
     return _concern(Topic.PRESUMED_JOB, name, reason, seen.uid, Verb.RESTART)
 
 
-def _crashes(name: str, seen: ObservedService) -> Concern | None:
-    """A revision that keeps crashing, but too rarely to have a fault."""
+def _crash_concern(name: str, seen: ObservedService) -> Concern | None:
+    """Return a concern if a revision keeps crashing, but too rarely to have a fault."""
     if seen.recycling:  # this worker also exits by design, so short runs do not show that it crashes
         return None
     for each in seen.instances:

@@ -80,7 +80,10 @@ class ConfigurationMonitor:
                 self._copied[file.name] = text
 
     def run(self) -> None:
-        """Raises StoreUnavailable; the next pass then tries again."""
+        """Store the current valid configuration, and report the files that were rejected.
+
+        Raises StoreUnavailable; the next pass then tries again.
+        """
         self._copy_edited()
         current = self._source.current()
         storable = {fact: file.text for fact, file in self._files.items() if not file.secret}

@@ -99,7 +99,7 @@ def spent_since(tx: Tx, since: Micros) -> list[ActionDecision]:
 
 
 def carry_budgets(tx: Tx, spent: Sequence[ActionDecision]) -> None:
-    """Charge the restored store with what the replaced one spent after the backup, as of now."""
+    """Charge the restored store, as of now, with the budget that the old store spent after the backup."""
     for decision in reversed(spent):
         charge(tx, decision.request, decision, f"{decision.id} of the replaced store, made at {rfc3339(decision.at)}")
 

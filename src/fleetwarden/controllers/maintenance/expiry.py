@@ -38,12 +38,12 @@ class Expiry:
         kept_long_enough = prune(self._store) + prune_shadows(self._store)
         return (
             self._approvals.expire_due(fence)
-            + self._warn(fence)
+            + self._warn_of_expiring_approvals(fence)
             + self._notify_expired_freezes(fence)
             + kept_long_enough
         )
 
-    def _warn(self, fence: LeaseFence | None) -> int:
+    def _warn_of_expiring_approvals(self, fence: LeaseFence | None) -> int:
         warns_s = self._configuration.current().policy.options.approval_warns_s
         if warns_s == 0:
             return 0
@@ -53,9 +53,9 @@ class Expiry:
             for approval in pending
             if approval.warned_at is None and warns_at(approval, warns_s) <= now < approval.expires_at
         ]
-        return sum(self._warn_of(approval.seq, fence) for approval in due)
+        return sum(self._warn_of_expiry(approval.seq, fence) for approval in due)
 
-    def _warn_of(self, seq: int, fence: LeaseFence | None) -> int:
+    def _warn_of_expiry(self, seq: int, fence: LeaseFence | None) -> int:
         def run(tx: Tx) -> int:
             if fence is not None:
                 tx.leases.check(fence)

@@ -44,7 +44,7 @@ class RetentionController:
     def run(self, fence: LeaseFence | None) -> int:
         """Return the number of rows deleted. Raises Fenced, StoreUnavailable or, for a bad override, Misconfigured."""
         before = self._store.read(self._cutoff)
-        previous, last = self._store.read(partial(_due, before=before))
+        previous, last = self._store.read(partial(_next_archive_range, before=before))
         if last is not None:
             self._archive.write(previous, last, self._items(0 if previous is None else previous.last, last.last))
             self._store.transact("archive", partial(_mark, fence=fence, seal=last))
@@ -55,7 +55,7 @@ class RetentionController:
         return deleted
 
     def _cutoff(self, tx: Tx) -> Micros:
-        """The start of the oldest day to keep. Whole days give one archive file a day."""
+        """Return the start of the oldest day to keep. Using whole days gives one archive file a day."""
         policy = self._configuration.current().policy
         overrides = (read_override(override.id, override.rule, active=True) for override in tx.overrides.all())
         rules = [rule for rule in (policy.defaults, *policy.rules, *overrides) if rule is not None]
@@ -87,8 +87,8 @@ class RetentionController:
         return deleted
 
 
-def _due(tx: Tx, before: Micros) -> tuple[Seal | None, Seal | None]:
-    """The last archived seal, and the last one of the next file if one is due."""
+def _next_archive_range(tx: Tx, before: Micros) -> tuple[Seal | None, Seal | None]:
+    """Return the last archived seal, and the last seal of the next archive file if a file is due."""
     previous, tip = tx.retention.archived(), tx.ledger.tip()
     after = 0 if previous is None else previous.last
     recent = tx.retention.first_seal_since(after, before)

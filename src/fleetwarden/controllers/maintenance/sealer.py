@@ -34,14 +34,14 @@ class Sealer:
         for _ in range(RANGES_MAX):
             if not self._store.read(lambda tx: tx.ledger.due()):
                 break
-            seal = self._seal(fence)
+            seal = self._seal_next_range(fence)
             if seal is None:
                 break
             rows += seal.count
-        self._checkpoint()
+        self._write_checkpoint_if_due()
         return rows
 
-    def _seal(self, fence: LeaseFence | None) -> Seal | None:
+    def _seal_next_range(self, fence: LeaseFence | None) -> Seal | None:
         def run(tx: Tx) -> Seal | None:
             if fence is not None:
                 tx.leases.check(fence)
@@ -53,7 +53,7 @@ class Sealer:
             log.info("another plane sealed this range", error=str(error))
             return None
 
-    def _checkpoint(self) -> None:
+    def _write_checkpoint_if_due(self) -> None:
         if self._checkpoints is None:
             return
         tip, now = self._store.read(lambda tx: (tx.ledger.tip(), tx.now()))

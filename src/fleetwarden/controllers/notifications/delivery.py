@@ -71,7 +71,7 @@ class NotificationSender:
                 self._backoffs.setdefault(name, TargetBackoff())
             started += 1
             try:
-                self._dispatch(partial(self._serve, name, fence))
+                self._dispatch(partial(self._send_due_messages, name, fence))
             except RuntimeError:  # shutting down
                 self._leave(name)
         self._prune(now)
@@ -87,9 +87,9 @@ class NotificationSender:
         with self._lock:
             self._busy.discard(name)
 
-    def _serve(self, name: str, fence: LeaseFence | None) -> None:
+    def _send_due_messages(self, name: str, fence: LeaseFence | None) -> None:
         try:
-            claim = partial(self._claim, name, fence)
+            claim = partial(self._claim_next_message, name, fence)
             for _ in range(AT_ONCE):
                 claimed = self._store.transact("claim_message", claim)
                 if claimed is None:
@@ -100,7 +100,7 @@ class NotificationSender:
         finally:
             self._leave(name)
 
-    def _claim(self, name: str, fence: LeaseFence | None, tx: Tx) -> Delivery | None:
+    def _claim_next_message(self, name: str, fence: LeaseFence | None, tx: Tx) -> Delivery | None:
         if fence is not None:
             tx.leases.check(fence)
         now = tx.now()

@@ -33,7 +33,10 @@ def _has_ended(tx: Tx, delivery: Delivery, awaited: str) -> bool:
 
 
 def _why_covered(tx: Tx, delivery: Delivery) -> str:
-    """The approval of a repair needs no message of its own, once the service's incident has notified the target."""
+    """Return why the message about a repair's approval is redundant, or "".
+
+    It is redundant once the service's incident has notified the same target.
+    """
     if delivery.fields.kind != NoticeKind.APPROVAL or not delivery.fields.approval:
         return ""
     try:

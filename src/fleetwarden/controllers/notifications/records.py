@@ -35,7 +35,7 @@ from fleetwarden.ports.stores import Tx
 
 
 class Surroundings(NamedTuple):
-    """What a message needs beyond the store: a subject's service, its last observation, and about the reader."""
+    """The inputs of a message that are not in the store: service, observation, time zone and style."""
 
     service_of: Callable[[str], Service | None]
     seen: Callable[[str], ObservedService | None] = lambda _: None

@@ -38,7 +38,7 @@ class NotificationRelay:
                 break
             delivered.append(entry)
         if delivered:
-            self._move(fence, delivered[-1].mark)
+            self._advance_cursor(fence, delivered[-1].mark)
         return len(delivered)
 
     @staticmethod
@@ -56,7 +56,7 @@ class NotificationRelay:
             log.warning("notice not delivered", notifier=self._notifier.name, entry=entry.seq)
         return done
 
-    def _move(self, fence: LeaseFence | None, mark: FeedMark) -> None:
+    def _advance_cursor(self, fence: LeaseFence | None, mark: FeedMark) -> None:
         def run(tx: Tx) -> None:
             if fence is not None:
                 tx.leases.check(fence)
@@ -66,7 +66,10 @@ class NotificationRelay:
 
 
 def origin(tx: Tx) -> JsonValue:
-    """The cursor as it was before it had the key `origin`, or None in a new store. The relay never advances it."""
+    """Return the cursor's value from before it had the key `origin`, or None in a new store.
+
+    The relay never advances this value.
+    """
     known = tx.facts.get(CURSOR)
     return known.get("origin", known) if isinstance(known, dict) else known
 

@@ -29,7 +29,7 @@ BATCHES_MAX = 40  # 20,000 notices in one pass
 
 
 class _Plan(NamedTuple):
-    """What has changed for one target. `agenda` is None if that has not."""
+    """The new messages and agenda of one target. `agenda` is None if it is unchanged."""
 
     recipient: Recipient
     messages: Sequence[Message]
@@ -66,9 +66,9 @@ class NotificationRouter:
         if 0 <= tx.now() - self._reviewed_at < REVIEW_EVERY:
             return False
         self._reviewed_at = tx.now()
-        return any(self._plans(tx, StoredRecords(tx, self._surroundings), ()))
+        return any(self._plan_each_target(tx, StoredRecords(tx, self._surroundings), ()))
 
-    def _plans(self, tx: Tx, records: StoredRecords, news: Sequence[Message]) -> Iterator[_Plan]:
+    def _plan_each_target(self, tx: Tx, records: StoredRecords, news: Sequence[Message]) -> Iterator[_Plan]:
         document = self._source.current()
         for name, target in document.targets.items():
             agenda = msgspec.convert(tx.facts.get(_agenda_fact(name)) or {}, Agenda)
@@ -84,7 +84,7 @@ class NotificationRouter:
             tx.leases.check(fence)
         entries, records, now = _new(tx, BATCH_MAX), StoredRecords(tx, self._surroundings), tx.now()
         news = [_message(each) for each in entries] if self._source.current().targets else []
-        for recipient, messages, agenda in self._plans(tx, records, news):
+        for recipient, messages, agenda in self._plan_each_target(tx, records, news):
             name = recipient.name
             if agenda is not None:
                 tx.facts.put(_agenda_fact(name), msgspec.json.decode(msgspec.json.encode(agenda)))

@@ -32,7 +32,10 @@ type _Key = tuple[str, str]  # a service, and what tells one of its conditions f
 
 
 class WorkloadEvents:
-    """`recorders` are by the name of a substrate on which the plane acts."""
+    """Records holds, pending approvals and invalid settings as events on their workloads.
+
+    `recorders` is keyed by the name of each substrate on which the plane acts.
+    """
 
     def __init__(
         self, store: Store, configuration: ConfigurationSource, recorders: Mapping[str, EventRecorder]
@@ -45,7 +48,7 @@ class WorkloadEvents:
 
     def run(self) -> None:
         """Record the conditions that two passes in a row have found. Raises StoreUnavailable."""
-        now, found = self._store.read(lambda tx: (tx.now(), self._found(tx)))
+        now, found = self._store.read(lambda tx: (tx.now(), self._current_events(tx)))
         self._recorded = {key: at for key, at in self._recorded.items() if now - at < REPEATED}
         due = [key for key in found if key in self._before and key not in self._recorded]
         self._before = set(found)
@@ -54,7 +57,7 @@ class WorkloadEvents:
             self._recorders[service.substrate].record_event(service, event)
             self._recorded[key] = now
 
-    def _found(self, tx: Tx) -> dict[_Key, tuple[Service, WorkloadEvent]]:
+    def _current_events(self, tx: Tx) -> dict[_Key, tuple[Service, WorkloadEvent]]:
         fleet = effective_configuration(tx, self._configuration.current()).last_good_fleet
         services = {
             name: each
@@ -62,7 +65,9 @@ class WorkloadEvents:
             if each.substrate in self._recorders and each.mode is Mode.LIVE
         }
         rows = tx.autoscale_rows.all() if any(each.scaling for each in services.values()) else {}
-        events = [(each, *found) for each in services.values() for found in _of_service(each, rows.get(each.name))]
+        events = [
+            (each, *found) for each in services.values() for found in _events_of_service(each, rows.get(each.name))
+        ]
         events += [
             (services[each.request.target], each.id, _of_approval(each))
             for each in tx.approvals.in_state(ApprovalState.PENDING)
@@ -76,7 +81,7 @@ class WorkloadEvents:
         return {(service.name, key): (service, event) for service, key, event in events}
 
 
-def _of_service(service: Service, row: AutoscaleRow | None) -> Iterator[tuple[str, WorkloadEvent]]:
+def _events_of_service(service: Service, row: AutoscaleRow | None) -> Iterator[tuple[str, WorkloadEvent]]:
     for problem in service.invalid_labels:
         message = problem.replace("label ", "annotation fleetwarden/", 1)
         yield problem, WorkloadEvent(reason="InvalidAnnotation", message=message, is_warning=True)

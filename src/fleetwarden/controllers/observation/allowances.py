@@ -29,7 +29,7 @@ class StartAllowances:
         return not self._with_volume.isdisjoint(needed)
 
     def applied(self, services: Sequence[Service], seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
-        """The observations that it changes. Raises StoreUnavailable."""
+        """Apply the start allowance, and return the affected observations. Raises StoreUnavailable."""
         self._with_volume.update([name for name, observed in seen.items() if observed.has_volume])
         self._needs.update({each.name: each.depends_on for each in services if each.depends_on})
         starting = []
@@ -42,10 +42,12 @@ class StartAllowances:
                 starting.append((service, replace(observed, needs_volume=needs)))
         if not starting:
             return {}
-        return self._store.read(lambda tx: {each.name: _applied(tx, each, observed) for each, observed in starting})
+        return self._store.read(
+            lambda tx: {each.name: _apply_allowance(tx, each, observed) for each, observed in starting}
+        )
 
 
-def _applied(tx: Tx, service: Service, observed: ObservedService) -> ObservedService:
+def _apply_allowance(tx: Tx, service: Service, observed: ObservedService) -> ObservedService:
     history = tx.releases.of(service.name)
     new = history.watched  # its first ready replica does not show that the others have finished migrating
     served = (*(each for each in observed.revisions if not (new and new.revision.matches(each))), *history.ready)

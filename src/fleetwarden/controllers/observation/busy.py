@@ -12,7 +12,7 @@ from fleetwarden.ports.busy import BusyReader
 
 
 class BusyMonitor:
-    """Without a `reader`, observations stay as they are."""
+    """Adds readings of work in progress to observations. Without a `reader`, it changes nothing."""
 
     def __init__(self, reader: BusyReader | None = None) -> None:
         self._reader = reader

@@ -86,7 +86,7 @@ class CaptureCollector:
         try:
             found = source.capture(service, only, lines_max=LINES_MAX, bytes_max=BYTES_MAX)
             found = [_until_crash(each) if crashed else each for each in found]
-            return _body([_by_shape(service, each) for each in _masked(service, found)])
+            return _capture_body([_by_shape(service, each) for each in _redact_logs(service, found)])
         except FleetError as error:
             log.warning("evidence not captured", service=service.name, error=str(error))
             return {"instances": [], "problem": redact(f"not captured: {error}")}
@@ -110,7 +110,7 @@ class CaptureCollector:
             _by_shape(service, replace(each, lines=each.partly_masked)) if each.partly_masked else each
             for each in found
         ]
-        return _body(_masked(service, shown, lines_max))
+        return _capture_body(_redact_logs(service, shown, lines_max))
 
 
 def _until_crash(evidence: InstanceEvidence) -> InstanceEvidence:
@@ -118,7 +118,9 @@ def _until_crash(evidence: InstanceEvidence) -> InstanceEvidence:
     return replace(evidence, lines=evidence.crash_lines or evidence.lines)
 
 
-def _masked(service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX) -> list[InstanceEvidence]:
+def _redact_logs(
+    service: Service, found: Sequence[InstanceEvidence], lines_max: int = LINES_MAX
+) -> list[InstanceEvidence]:
     """Redact each replica's log from the end, dividing the size limit among the replicas."""
     share = min(BYTES_MAX, TOTAL_BYTES_MAX // max(1, len(found[:INSTANCES_MAX]))) * lines_max // LINES_MAX
     environment = {} if service.spec is None else service.spec.env
@@ -134,7 +136,7 @@ def _by_shape(service: Service, evidence: InstanceEvidence) -> InstanceEvidence:
     return replace(evidence, lines=harmless_words(evidence.lines, (service.name, evidence.id, evidence.version)))
 
 
-def _body(found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
+def _capture_body(found: Sequence[InstanceEvidence]) -> Mapping[str, JsonValue]:
     instances = [
         {name: value for name, value in plain(each).items() if name not in _NEVER_KEPT} | {"lines": list(each.lines)}
         for each in found[:INSTANCES_MAX]

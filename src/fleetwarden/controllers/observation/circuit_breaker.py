@@ -90,7 +90,7 @@ class CircuitBreaker:
         groups = {fleet.services[name].group for name in fell if name in fleet.services}
         groups |= {scope.removeprefix(group_scope("")) for scope in storms.open}
         sizes = {group: len(fleet.index.members[group]) for group in sorted(groups) if group in fleet.index.members}
-        found = _found(tx, fleet.services, fell, storms, sizes)
+        found = _unhealthy_counts(tx, fleet.services, fell, storms, sizes)
         after = step(storms, found, self._limits, tx.now(), recovered=healthy)
         return storms, msgspec.structs.replace(after, root_causes=roots if after.open else ())
 
@@ -104,14 +104,17 @@ def _changing(tx: Tx, service: str, at: Micros) -> bool:
 
 
 def known_storms(tx: Tx) -> Storms:
-    """Like `read_storms`, but treats corrupt state as closed. For display and for the next update."""
+    """Return the stored circuit breakers, treating corrupt state as closed (unlike `read_storms`).
+
+    For display and for the next update.
+    """
     try:
         return read_storms(tx)
     except msgspec.ValidationError:
         return _CALM
 
 
-def _found(
+def _unhealthy_counts(
     tx: Tx, services: Mapping[str, Service], fell: Mapping[str, Micros], storms: Storms, sizes: Mapping[str, int]
 ) -> dict[str, UnhealthyCount]:
     in_flight = {
@@ -129,7 +132,7 @@ def cleared(tx: Tx, services: Mapping[str, Service], *, by: str, reason: str) ->
     """
     tx.lock_admission(exclusive=True)
     storms = known_storms(tx)
-    after = after_clear(storms, _found(tx, services, {}, storms, {}), tx.now())
+    after = after_clear(storms, _unhealthy_counts(tx, services, {}, storms, {}), tx.now())
     tx.facts.put(FACT, after.document())
     open_now = ", ".join(describe_scope(scope) for scope in storms.open) or "none was open"
     notice = Notice(
@@ -157,7 +160,7 @@ def _notify(tx: Tx, before: Storms, after: Storms) -> None:
     """Report newly opened breakers, unless the fleet's was already open, and closed ones."""
     opened = {scope: breaker for scope, breaker in after.open.items() if scope not in before.open}
     if opened and FLEET not in before.open:
-        summary = "; ".join(_describe(scope, breaker) for scope, breaker in opened.items())
+        summary = "; ".join(_describe_open_breaker(scope, breaker) for scope, breaker in opened.items())
         notice = Notice(
             kind=NoticeKind.STORM,
             reason=NoticeCode.STORM_BEGUN.of(breakers=summary),
@@ -182,7 +185,7 @@ def _group(scopes: Collection[str]) -> dict[str, JsonValue]:
     return {} if only == FLEET else {"group": only.removeprefix(group_scope(""))}
 
 
-def _describe(scope: str, breaker: Breaker) -> str:
+def _describe_open_breaker(scope: str, breaker: Breaker) -> str:
     names = ", ".join(breaker.names[:NAMES_LISTED]) + (
         f" and {breaker.unhealthy - NAMES_LISTED} more" if breaker.unhealthy > NAMES_LISTED else ""
     )

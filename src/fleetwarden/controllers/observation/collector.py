@@ -165,9 +165,9 @@ class ObservationCollector:
         return changed
 
     def _from_alerts(self, unseen: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        """Derive state from alerts for services with no observer, not those whose observer failed.
+        """Derive state from alerts for the services that have no observer.
 
-        Raises StoreUnavailable.
+        This does not cover services whose observer failed. Raises StoreUnavailable.
         """
         if not unseen:
             return {}
@@ -221,5 +221,5 @@ class ObservationCollector:
         return updated
 
     def last_of(self, name: str) -> ObservedService | None:
-        """One entry of `last`, without copying the rest."""
+        """Return a service's last observation, without copying all of `last`."""
         return self._last.get(name)

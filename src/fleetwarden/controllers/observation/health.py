@@ -44,7 +44,10 @@ class HealthSnapshot:
         )
 
     def autoscaling_blocked(self) -> str:
-        """Why the autoscaler must not evaluate now, or "".  It judges its own signal sources itself."""
+        """Return why the autoscaler must not evaluate now, or "".
+
+        Signal sources are not considered, because the autoscaler checks them itself.
+        """
         vetoed = self._put is not None and not self._put.autoscaling_ready
         return trouble(self.authorities()) or ("the injected health has autoscaling_ready: false" if vetoed else "")
 
@@ -155,7 +158,7 @@ class DependencyHealthMonitor:
         self._put("policy", at, None, authority=True, notes=rejected)
 
     def overdue(self, name: str, why: str) -> None:
-        """A controller's thread is late or dead; "" clears it."""
+        """Record why a controller's thread is late or dead. An empty `why` clears the record."""
         with self._lock:
             if why:
                 self._overdue[name] = why
@@ -167,7 +170,7 @@ class DependencyHealthMonitor:
         return self.envelopes().whole
 
     def envelopes(self) -> HealthSnapshot:
-        """All envelopes of this moment, from one reading of the store's time.  Never raises."""
+        """Return a snapshot of all health envelopes, at one reading of the store's time. Never raises."""
         now, store = self._store_now()
         with self._lock:
             known = [dependency for dependency in self._known.values() if dependency.name != "store"]
@@ -194,13 +197,15 @@ class DependencyHealthMonitor:
             injected = envelope()
         except Exception as error:  # third-party code: fail closed
             log.exception("injected health failed")
-            return assess([self._silent(now, type(error).__name__, str(error))], now)
+            return assess([self._injected_unavailable(now, type(error).__name__, str(error))], now)
         age = now - from_wall(injected.generated_at)
         if age > self._max_age:
-            return assess([self._silent(now, "stale", f"the injected envelope is {age / SECOND:.0f} s old")], now)
+            return assess(
+                [self._injected_unavailable(now, "stale", f"the injected envelope is {age / SECOND:.0f} s old")], now
+            )
         return injected
 
-    def _silent(self, now: Micros, error_class: str, why: str) -> DependencyHealth:
+    def _injected_unavailable(self, now: Micros, error_class: str, why: str) -> DependencyHealth:
         return DependencyHealth(
             name="injected",
             status=HealthStatus.UNAVAILABLE,
@@ -244,6 +249,7 @@ class DependencyHealthMonitor:
         notes: tuple[str, ...] = (),
         slow: str = "",
     ) -> None:
+        """Record the result of a dependency's health check. `trouble` is None if the check succeeded."""
         ok_status = HealthStatus.DEGRADED if slow else HealthStatus.HEALTHY
         messages = tuple(problem for problem in (trouble, slow) if problem)
         with self._lock:

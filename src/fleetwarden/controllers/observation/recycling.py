@@ -13,7 +13,10 @@ _UNJUDGED = (Phase.ROLLING, Phase.WATCHING, Phase.SUPERSEDED)
 
 
 def without_recycling(store: Store, seen: Mapping[str, ObservedService]) -> dict[str, ObservedService]:
-    """The observations in which clean exits no longer count as `restarts`. Raises StoreUnavailable."""
+    """Return the observations of workers that exit by design, counting only crashes as `restarts`.
+
+    Raises StoreUnavailable.
+    """
     names = [name for name, observed in seen.items() if observed.recycling]
     histories = store.read(lambda tx: [tx.releases.of(name) for name in names]) if names else ()
     return {

@@ -146,7 +146,7 @@ def already_remedied(tx: Tx, run: PlaybookRun, kind: str) -> End | StepOutcome |
             earlier = tx.events.get(remedy.event)
         except NotFound:
             return None
-        if kind == Kind.RESTART and (relapse := _relapse(tx, run, earlier)) is not None:
+        if kind == Kind.RESTART and (relapse := _handle_relapse(tx, run, earlier)) is not None:
             return relapse
         if not _is_same_firing(tx, earlier, run.event):
             return None
@@ -154,8 +154,11 @@ def already_remedied(tx: Tx, run: PlaybookRun, kind: str) -> End | StepOutcome |
     return None
 
 
-def _relapse(tx: Tx, run: PlaybookRun, earlier: StoredEvent) -> End | StepOutcome | None:
-    """Fail the run of the first alert that returns soon after a restart, and end the others of that firing."""
+def _handle_relapse(tx: Tx, run: PlaybookRun, earlier: StoredEvent) -> End | StepOutcome | None:
+    """Stop the run if its alert, or an earlier alert of that firing, returned soon after a restart.
+
+    The run of the first such alert fails, and the others end as repeats.
+    """
     for other in firing_before(tx, run.event):
         if _is_relapse(earlier, other):
             return End(status="repeat", reason=f"{other.id} reports that the restart for {earlier.id} did not last")

@@ -84,16 +84,16 @@ class PlaybookRunner:
         except NotFound:
             return Step.done("the event was deleted by retention")
         if not event.remediation_log:
-            event = self._begin(item, event)
+            event = self._triage_event(item, event)
         for _ in range(STEPS_AT_ONCE):
-            done = self._next(item, event)
+            done = self._run_next_step(item, event)
             if isinstance(done, Step):
                 return done
             event = done
         return Step.later(0.0, "more steps follow")
 
     # -------------------------------------------------------------------------------------------- the default playbook
-    def _begin(self, item: WorkItem, event: StoredEvent) -> StoredEvent:
+    def _triage_event(self, item: WorkItem, event: StoredEvent) -> StoredEvent:
         """Correlate the event, count outages and select a playbook, pinning the choice in one log entry."""
         max_age = self._configuration.current().policy.options.event_max_age_s * SECOND
 
@@ -131,7 +131,7 @@ class PlaybookRunner:
         return built_in(event, outages) if entry is None else (entry.name, entry.steps)
 
     # -------------------------------------------------------------------------------------------- the selected playbook
-    def _next(self, item: WorkItem, event: StoredEvent) -> StoredEvent | Step:
+    def _run_next_step(self, item: WorkItem, event: StoredEvent) -> StoredEvent | Step:
         """Run one step. Return the updated event, or a `Step` that completes or reschedules the work."""
         if event.remediation_status != "running":
             return self._after_end(item, event)
@@ -140,18 +140,18 @@ class PlaybookRunner:
         steps = msgspec.convert(first_entry.get("steps") or (), tuple[PlaybookStep, ...])
         taken = done_by(event.remediation_log, name)
         if (end := self._over(event)) is not None:
-            return self._end(item, event, name, end)
-        found = self._step(event, name, steps, taken)
+            return self._end_run(item, event, name, end)
+        found = self._choose_next_step(event, name, steps, taken)
         if isinstance(found, End):
-            return self._end(item, event, name, found)
+            return self._end_run(item, event, name, found)
         place, step = found
         run = PlaybookRun(event=event, playbook=name, log=taken, place=place, waited_s=self._since(event))
         done = self._steps.take(run, step, lambda tx: require_claim(tx, item))
         if isinstance(done, End):
-            return self._end(item, event, name, done)
+            return self._end_run(item, event, name, done)
         if isinstance(done, Wait):
             return Step.later(done.seconds, done.reason)
-        fresh = self._write(item, event, name, place, step, done)
+        fresh = self._log_step_outcome(item, event, name, place, step, done)
         return Step.later(done.wait_s, f"waits {done.wait_s:g} s") if done.wait_s else fresh
 
     def _since(self, event: StoredEvent) -> float:
@@ -172,7 +172,7 @@ class PlaybookRunner:
             return End(status="failed", reason="it did not end within a day")
         return None
 
-    def _step(
+    def _choose_next_step(
         self, event: StoredEvent, name: str, steps: tuple[PlaybookStep, ...], taken: Sequence[Mapping[str, JsonValue]]
     ) -> tuple[int, PlaybookStep] | End:
         if steps:
@@ -189,7 +189,7 @@ class PlaybookRunner:
             return End(status="failed", reason=f"the playbook {name} {problem}")
         return next_step if isinstance(next_step, End) else (len(taken), next_step)
 
-    def _write(
+    def _log_step_outcome(
         self, item: WorkItem, event: StoredEvent, name: str, place: int, step: PlaybookStep, done: StepOutcome
     ) -> StoredEvent:
         def run(tx: Tx) -> StoredEvent:
@@ -212,7 +212,7 @@ class PlaybookRunner:
 
         return self._store.transact("playbook_step", run)
 
-    def _end(self, item: WorkItem, event: StoredEvent, name: str, end: End) -> StoredEvent:
+    def _end_run(self, item: WorkItem, event: StoredEvent, name: str, end: End) -> StoredEvent:
         inputs = PolicyInputs(self._configuration)
 
         def run(tx: Tx) -> StoredEvent:

@@ -99,16 +99,19 @@ class PlaybookSteps:
         return self._observations.last().get(service)
 
     def take(self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
-        """Run one step. `still` raises Fenced if another worker took it over. Raises StoreUnavailable or Fenced."""
+        """Run one playbook step. Raises StoreUnavailable or Fenced.
+
+        `still` raises Fenced if another worker has taken over the run.
+        """
         match step.kind:
             case StepKind.CONFIRM:
-                return self._confirm(doing)
+                return self._confirm_outage(doing)
             case StepKind.DECIDE:
-                return self._remedy(doing, step, still) if step.is_remedy else self._decide(doing, still)
+                return self._remedy(doing, step, still) if step.is_remedy else self._propose_repair(doing, still)
             case StepKind.ACT:
-                return self._act(doing)
+                return self._await_action(doing)
             case StepKind.WATCH:
-                return self._watch(doing)
+                return self._await_watch(doing)
             case StepKind.RESOLVED:
                 return self._resolved(doing, step)
             case StepKind.NOTIFY:
@@ -161,7 +164,7 @@ class PlaybookSteps:
             )
         return need, service, seen
 
-    def _confirm(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
+    def _confirm_outage(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         found = self._needs(doing, expects_outage=True)
         if not isinstance(found, tuple):
             return found
@@ -176,9 +179,9 @@ class PlaybookSteps:
             },
         )
 
-    def _decide(self, doing: PlaybookRun, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
+    def _propose_repair(self, doing: PlaybookRun, still: Callable[[Tx], object]) -> StepOutcome | Wait | End:
         key = doing.key("decide")
-        if (before := self._store.read(lambda tx: _decided(tx, key))) is not None:
+        if (before := self._store.read(lambda tx: _outcome_of_decision(tx, key))) is not None:
             return before
         if (blind := self._unready(doing.service)) is not None:
             return Wait(seconds=POLL_S, reason=blind)
@@ -197,7 +200,7 @@ class PlaybookSteps:
         self, doing: PlaybookRun, step: PlaybookStep, still: Callable[[Tx], object]
     ) -> StepOutcome | Wait | End:
         """Propose a remedy, once for each firing. The step fails if that takes longer than an event may be old."""
-        known = self._store.read(lambda tx: _decided(tx, doing.key("decide")) or _needless(tx, doing, step))
+        known = self._store.read(lambda tx: _outcome_of_decision(tx, doing.key("decide")) or _needless(tx, doing, step))
         result = known or self._propose_remedy(doing, step, still)
         if isinstance(result, Wait) and doing.waited_s > self._configuration.current().policy.options.event_max_age_s:
             return not_possible(result.reason)
@@ -274,7 +277,7 @@ class PlaybookSteps:
             return End(status="left_alone", reason=block.reason)
         return Wait(seconds=2 * POLL_S if block.info.postpones else POLL_S, reason=block.reason)
 
-    def _act(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
+    def _await_action(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         record = self._store.read(lambda tx: _authorised(tx, doing))
         if not isinstance(record, OutboxRecord):
             return record
@@ -289,7 +292,7 @@ class PlaybookSteps:
             return End(status="simulated", reason=f"{record.id} is a dry run: nothing was changed")
         return StepOutcome(word=record.state.value, ok=record.state is OutboxState.SUCCEEDED, detail=detail)
 
-    def _watch(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
+    def _await_watch(self, doing: PlaybookRun) -> StepOutcome | Wait | End:
         action = doing.found(StepKind.ACT, "action")
         if not action:
             return StepOutcome(word="nothing_done", ok=False)
@@ -420,8 +423,8 @@ def _why(doing: PlaybookRun) -> str:
     return f"the playbook {doing.playbook} requested it" if failed is None else describe_failure(failed)
 
 
-def _decided(tx: Tx, key: str) -> StepOutcome | None:
-    """Recover a decision already made under this key, if any."""
+def _outcome_of_decision(tx: Tx, key: str) -> StepOutcome | None:
+    """Return the step's outcome from a decision already made under this key, or None."""
     decision = tx.decisions.by_key(key)
     if decision is None:
         return None

@@ -60,13 +60,16 @@ class Deferral(Record):
         return cls(code=code, reason=block.reason, kind=block.kind, until=block.until, block=block)
 
     def behind(self, rollback: Block) -> Deferral:
-        """The same deferral of a repair, reported by what holds the rollback that would make it needless."""
+        """Return this deferral of a repair, attributed to the block on a rollback that would replace it."""
         block = msgspec.structs.replace(rollback, reason=f"{rollback.reason}; {self.reason}")
         return msgspec.structs.replace(self, code="waits_for", reason=block.reason, block=block)
 
 
 class ProposalFilter:
-    """`interval_s`: the first backoff delay.  `rejected_hold_s`: how long a rejected request is not proposed again."""
+    """Defers proposals that are in backoff, were just rejected, or wait for a dependency.
+
+    `interval_s` is the first backoff delay. `rejected_hold_s` is how long a rejected request is not proposed again.
+    """
 
     def __init__(
         self,
@@ -91,13 +94,17 @@ class ProposalFilter:
         if not requests:
             return [], {}
         inputs = PolicyInputs(self._configuration)
-        known, repaired = self._store.read(lambda tx: (self._read(tx, inputs, requests, fleet, seen), _repaired(tx)))
+        known, repaired = self._store.read(
+            lambda tx: (self._read_history(tx, inputs, requests, fleet, seen), _repaired(tx))
+        )
         kept: list[ActionRequest] = []
         deferrals: dict[str, Deferral] = {}
         stops = any(request.kind == Kind.STOP for request in requests)
         dependants = dependants_to_stop(fleet, seen) if stops else {}
         for request in requests:
-            deferral = _for_dependency(request, fleet, seen, repaired) or self._from_history(request, known)
+            deferral = _dependency_deferral(request, fleet, seen, repaired) or self._deferral_from_history(
+                request, known
+            )
             if request.kind == Kind.STOP and (dependant := dependants.get(request.target)) is not None:
                 reason = f"{dependant} depends on it and stops first"
                 deferral = Deferral.of(_block(request, Cause.DEPENDANT, reason, ref=dependant))
@@ -111,23 +118,23 @@ class ProposalFilter:
         self, tx: Tx, request: ActionRequest, fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]
     ) -> Deferral | None:
         """Return one request's deferral, or None."""
-        known = self._read(tx, PolicyInputs(self._configuration), [request], fleet, seen)
-        return _for_dependency(request, fleet, seen, _repaired(tx)) or self._from_history(request, known)
+        known = self._read_history(tx, PolicyInputs(self._configuration), [request], fleet, seen)
+        return _dependency_deferral(request, fleet, seen, _repaired(tx)) or self._deferral_from_history(request, known)
 
     def at_admission(self, fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]) -> DeferralCheck:
-        """The check for the gate's transaction, since an action or a watch may fail after a request was sifted.
+        """Return the deferral check that runs in the gate's transaction.
 
-        Dependencies are left to the preflight check.
+        An action or a watch may fail after a request was sifted. Dependencies are left to the preflight check.
         """
         inputs = PolicyInputs(self._configuration)
 
         def check(tx: Tx, request: ActionRequest) -> Block | None:
-            deferral = self._from_history(request, self._read(tx, inputs, [request], fleet, seen))
+            deferral = self._deferral_from_history(request, self._read_history(tx, inputs, [request], fleet, seen))
             return None if deferral is None else deferral.block
 
         return check
 
-    def _read(
+    def _read_history(
         self,
         tx: Tx,
         inputs: PolicyInputs,
@@ -144,7 +151,7 @@ class ProposalFilter:
         watched = _watched_repairs(tx, down)
 
         def streak(request: ActionRequest, budget: RateUse | None = None) -> Streak | None:
-            return _streak(request, streaks.get(request.target, ()), watched, budget)
+            return _failure_streak(request, streaks.get(request.target, ()), watched, budget)
 
         retries = [
             each
@@ -179,18 +186,18 @@ class ProposalFilter:
         last = tx.outbox.list(Page(target=request.target, kind=request.kind, since=profile.since, limit=1))
         return any(each.state is OutboxState.ABANDONED and each.policy_digest == policy for each in last)
 
-    def _from_history(self, request: ActionRequest, known: _Known) -> Deferral | None:
+    def _deferral_from_history(self, request: ActionRequest, known: _Known) -> Deferral | None:
         if request.key in known.disputed:
             reason = f"host {request.identity['host']} has another policy, which refuses it: give all hosts the same"
             return Deferral.of(_block(request, Cause.FORBIDDEN, reason))
-        block = self._rejected(request, known) or self._failing(request, known)
+        block = self._rejection_block(request, known) or self._backoff_block(request, known)
         rollback = known.rollbacks.get(request.key)
         if rollback is not None and rollback.first:
             return msgspec.structs.replace(Deferral.of(rollback.block), kind=request.kind, until=rollback.until)
         deferral = None if block is None else Deferral.of(block)
         return deferral if deferral is None or rollback is None else deferral.behind(rollback.block)
 
-    def _rejected(self, request: ActionRequest, known: _Known) -> Block | None:
+    def _rejection_block(self, request: ActionRequest, known: _Known) -> Block | None:
         """Defer a request that an approver recently rejected. A rejected update has a hold instead."""
         refused = None if request.source == Source.FOLLOW else known.rejected.get(request.digest())
         if refused is None or refused.ended_at is None:
@@ -202,7 +209,7 @@ class ProposalFilter:
         reason = f"{refused.id} was rejected{(f' by {by}' if by else '')}: not proposed again before {rfc3339(at)}"
         return _block(request, Cause.REJECTED, reason, at, refused.id)
 
-    def _failing(self, request: ActionRequest, known: _Known) -> Block | None:
+    def _backoff_block(self, request: ActionRequest, known: _Known) -> Block | None:
         budget = known.budgets.get(request.key)
         if (streak := known.streaks.get(request.key)) is None:  # as after a new version, which no restart applies
             until = 0 if budget is None or DEFINITION in request.params else rationed_until(budget, 0)
@@ -214,7 +221,7 @@ class ProposalFilter:
         return _block(request, Cause.BACKOFF, held_reason(streak, self._interval_s, rationed), until)
 
     def restart_failed(self, target: str) -> bool:
-        """For a service that needs a repair: whether its last start or repair failed to keep it up."""
+        """Whether the last start or repair failed to keep up a service that now needs a repair."""
 
         def read(tx: Tx) -> bool:
             newest = tx.watches.list(Page(target=target, limit=1))
@@ -240,13 +247,13 @@ def _is_outage_of_several(request: ActionRequest) -> bool:
     return request.kind == Kind.RESTART and not facts.get("ready") and facts.get("total", 0) > 1
 
 
-def _streak(
+def _failure_streak(
     request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros], budget: RateUse | None
 ) -> Streak | None:
-    """The failures that delay a request.
+    """Return the streak of failures that delays a request, or None.
 
-    While nothing is ready, the restarts of one failed replica and of all are attempts at the same repair. So are those
-    of different replicas, if the budget would not last for two rounds: they then take turns.
+    While nothing is ready, restarting one failed replica and restarting all replicas are attempts at the same repair.
+    So are restarts of different replicas, if the budget would not last for two rounds: the replicas then take turns.
     """
     facts, own = request.evidence.facts, _own_streak(request, streaks, watched)
     if request.kind == Kind.RESTART and facts.get("follows_dependency"):
@@ -267,7 +274,10 @@ def _streak(
 
 
 def _own_streak(request: ActionRequest, streaks: Sequence[Streak], watched: Mapping[str, Micros]) -> Streak | None:
-    """A repair that is needed again within its watch has failed, although the watch has not recorded that yet."""
+    """Return the streak of failures of this exact request, or None.
+
+    A repair that is needed again within its watch counts as failed, although the watch has not recorded that yet.
+    """
     streak = streak_of(request, streaks)
     if (repaired_at := watched.get(request.digest())) is None:
         return streak
@@ -294,7 +304,7 @@ def _repaired(tx: Tx) -> Mapping[str, OutboxRecord]:
     return repairs(tx.outbox.in_state(*OPEN_RECORDS))
 
 
-def _for_dependency(
+def _dependency_deferral(
     request: ActionRequest,
     fleet: Mapping[str, Service],
     seen: Mapping[str, ObservedService],

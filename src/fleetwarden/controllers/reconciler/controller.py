@@ -95,7 +95,7 @@ class ReconcileStatus(Record, gc=False):
 
 
 class Forecast(Record):
-    """What a pass would do about one service. `ruling` is None if no request would reach policy."""
+    """A prediction of a pass over one service. `ruling` is None if no request would reach policy."""
 
     request: ActionRequest | None = None
     ruling: Ruling | None = None
@@ -210,7 +210,7 @@ class Reconciler:
             return dict(self._statuses)
 
     def status_of(self, name: str) -> ReconcileStatus | None:
-        """One entry of `statuses`, without copying the rest."""
+        """Return a service's reconcile status, without copying all of `statuses`."""
         return self._statuses.get(name)
 
     def covers(self, name: str) -> bool:
@@ -218,7 +218,7 @@ class Reconciler:
         return covered_by(self._fence)(name)
 
     def take_due(self, now: Micros) -> set[str]:
-        """The services whose backoff has ended, or whose outage is to be observed again; each is returned once."""
+        """Remove and return the services whose backoff has ended, or whose outage is due to be observed."""
         with self._lock:
             due = {name for times in (self._retry_at, self._again_at) for name, at in times.items() if at <= now}
             self._retry_at = {name: at for name, at in self._retry_at.items() if at > now}
@@ -226,7 +226,7 @@ class Reconciler:
         return due
 
     def related(self, names: Collection[str]) -> set[str]:
-        """These services with their dependencies and dependants."""
+        """Return the named services together with their dependencies and dependants."""
         fleet = self._configuration.current().fleet
         return {*names, *_dependencies(fleet, names), *_dependants(fleet, names)}
 
@@ -261,11 +261,11 @@ class Reconciler:
             return None
         report = msgspec.structs.replace(self._reconcile(files, targets, fence), targets=tuple(targets))
         if not report.quiet:
-            self._append(report, fence)
+            self._store_report(report, fence)
         return report
 
     def drain(self, fence: LeaseFence) -> int:
-        """Only enqueue grants, for a plane with the reconciler off.
+        """Enqueue granted approvals without reconciling, for a plane with the reconciler off.
 
         Returns how many were new. Raises Fenced or StoreUnavailable.
         """
@@ -311,8 +311,8 @@ class Reconciler:
         envelopes = self._health.envelopes()
         unready = _unready(services, envelopes)
         if whole and (self.paused or _none_ready(services, unready, envelopes)):
-            return self._not_ready(observation.at, envelopes, configuration)
-        covered = _covered(observation.seen, fence)
+            return self._report_not_ready(observation.at, envelopes, configuration)
+        covered = _covered_observations(observation.seen, fence)
         self._releases.run(configuration.fleet, covered, fence)
         self._drift.run(files, covered, fence)
         if self._drift.wrote_since(writes):  # also by a concurrent pass
@@ -336,10 +336,13 @@ class Reconciler:
         )
         self._record(done, whole=whole)
         self._observe_again(own if self._passes_are_rare else (), observation)
-        return self._report(observation.at, services, done, drained, configuration, unready, envelopes)
+        return self._build_report(observation.at, services, done, drained, configuration, unready, envelopes)
 
     def _observe_again(self, names: Collection[str], observation: Observation) -> None:
-        """No event announces a start, and an outage must not page on what was seen in the moment of an exit."""
+        """Schedule another observation of each service that is in an outage.
+
+        No event announces a start, and an outage must not page on what was seen in the moment of an exit.
+        """
         seen = filter(None, map(observation.seen.get, names))
         down = (each for each in seen if each.instances and not each.ready and judge(None, each).is_outage)
         due = {each.name: each.observed_at + OBSERVED_AGAIN for each in down}
@@ -367,7 +370,7 @@ class Reconciler:
         if name not in scope:
             return Forecast()
         unready = _unready([scope[name]], self._health.envelopes())
-        requests, statuses, _ = self._requests([scope[name]], scope, Observation(at, seen, {}), unready)
+        requests, statuses, _ = self._plan_requests([scope[name]], scope, Observation(at, seen, {}), unready)
         inputs = PolicyInputs(self._configuration)
 
         def read(tx: Tx) -> Forecast:
@@ -382,18 +385,18 @@ class Reconciler:
 
         return self._store.read(read)
 
-    def _requests(
+    def _plan_requests(
         self,
         services: Sequence[Service],
         fleet: Mapping[str, Service],
         observation: Observation,
         unready: Mapping[str, str],
     ) -> tuple[list[ActionRequest], dict[str, ReconcileStatus], Mapping[str, Deferral]]:
-        """The requests for the gate, the statuses that are known without it, and the deferrals."""
+        """Return the requests for the gate, the statuses that are known without the gate, and the deferrals."""
         needs, statuses = self._needs(services, observation, unready)
         needs = [
             with_impact(need, fleet[need.target], observation.seen[need.target]) if AS_BEFORE in need.params else need
-            for need in self._unbundled(needs)
+            for need in self._unbundle_starts(needs)
         ]
         requests, deferrals = self._deferrals.sift(needs, fleet, observation.seen)
         for name, deferral in deferrals.items():
@@ -405,7 +408,7 @@ class Reconciler:
                 until=deferral.until,
                 block=deferral.block,
             )
-        requests = [*requests, *self._around(needs, deferrals, fleet, observation)]
+        requests = [*requests, *self._repairs_of_other_replicas(needs, deferrals, fleet, observation)]
         urgent = {request.target for request in requests if is_urgent(request)}  # by service, to keep its own order
         return sorted(requests, key=lambda request: request.target not in urgent), statuses, deferrals
 
@@ -421,10 +424,10 @@ class Reconciler:
     ) -> _Done:
         """Plan and propose actions for these services, and return their statuses.
 
-        `fleet` also contains those that they may wait for. Without a fence this is a preview: nothing is written and
-        the round-robin cursor does not move.
+        `fleet` also contains the services that they may wait for. Without a fence this is a preview: nothing is written
+        and the round-robin cursor does not move.
         """
-        requests, statuses, deferrals = self._requests(services, fleet, observation, unready)
+        requests, statuses, deferrals = self._plan_requests(services, fleet, observation, unready)
         if fence is None:
             admissions = self._gate.rehearse(requests, most=most)
         else:
@@ -502,8 +505,11 @@ class Reconciler:
             needs += self._fallback_request(now, service, observed)
         return needs, statuses
 
-    def _unbundled(self, needs: list[ActionRequest]) -> list[ActionRequest]:
-        """Leave an edit or a new count out of a start, unless policy allows it now. It is then proposed by itself."""
+    def _unbundle_starts(self, needs: list[ActionRequest]) -> list[ActionRequest]:
+        """Leave an edit or a new count out of a start, unless policy allows that change now.
+
+        The change is then proposed separately.
+        """
 
         def resumes(need: ActionRequest) -> bool:
             return need.kind == Kind.START and need.evidence.facts["presence"] != Presence.NEVER_STARTED
@@ -518,14 +524,14 @@ class Reconciler:
         inputs = PolicyInputs(self._configuration)
         return self._store.read(read)
 
-    def _around(
+    def _repairs_of_other_replicas(
         self,
         needs: Sequence[ActionRequest],
         held: Mapping[str, Deferral],
         fleet: Mapping[str, Service],
         observation: Observation,
     ) -> list[ActionRequest]:
-        """For each replica that is in backoff or waits for a rollback, propose the repair of another one."""
+        """For each replica that is in backoff or waits for a rollback, propose the repair of another replica."""
         stuck = [
             need
             for need in needs
@@ -562,7 +568,7 @@ class Reconciler:
             acting=self._acting,
         )
 
-    def _not_ready(self, at: Micros, envelopes: HealthSnapshot, configuration: Configuration) -> ReconcileReport:
+    def _report_not_ready(self, at: Micros, envelopes: HealthSnapshot, configuration: Configuration) -> ReconcileReport:
         reason = "this plane is stopping" if self.paused else ""
         with self._lock:
             self._statuses = {
@@ -574,7 +580,7 @@ class Reconciler:
         )
 
     @staticmethod
-    def _report(
+    def _build_report(
         at: Micros,
         services: Sequence[Service],
         done: _Done,
@@ -619,10 +625,10 @@ class Reconciler:
         if report.quiet and report.status == self._status:
             return report
         self._status = report.status
-        self._append(report, self._fence)
+        self._store_report(report, self._fence)
         return report
 
-    def _append(self, report: ReconcileReport, fence: LeaseFence | None) -> None:
+    def _store_report(self, report: ReconcileReport, fence: LeaseFence | None) -> None:
         def run(tx: Tx) -> None:
             if fence is not None:
                 tx.leases.check(fence)
@@ -688,7 +694,7 @@ def _status(service: str, code: str, reason: str, at: Micros, kind: str = "") ->
     return ReconcileStatus(code=code, reason=reason, kind=kind, at=at, block=block)
 
 
-def _covered(seen: Mapping[str, ObservedService], fence: LeaseFence) -> Mapping[str, ObservedService]:
+def _covered_observations(seen: Mapping[str, ObservedService], fence: LeaseFence) -> Mapping[str, ObservedService]:
     """The observations of the services that the fence covers."""
     covered = covered_by(fence)
     return seen if covered is covered_by(None) else {name: seen[name] for name in filter(covered, seen)}

@@ -83,7 +83,9 @@ class IntentDispatcher:
             context = inputs.open(tx, [row.intent.service for row in some], lock=Lock.EXCLUSIVE, fence=fence)
             done: list[DispatchResult] = []
             for row in some:
-                done.append(self._dispatch(context, row, seen.get(row.intent.service)) if left > 0 else _deferred(row))
+                done.append(
+                    self._authorise_intent(context, row, seen.get(row.intent.service)) if left > 0 else _deferred(row)
+                )
                 left -= done[-1].record is not None
             return done
 
@@ -96,7 +98,9 @@ class IntentDispatcher:
             done += results
         return [*busy, *done, *map(_deferred, chosen[len(done) :])]
 
-    def _dispatch(self, context: PolicyContext, row: IntentRow, observed: ObservedService | None) -> DispatchResult:
+    def _authorise_intent(
+        self, context: PolicyContext, row: IntentRow, observed: ObservedService | None
+    ) -> DispatchResult:
         tx = context.tx
         decision = None if row.decision_seq is None else tx.decisions.get(row.decision_seq)
         if decision is None or chain_of(row, decision, None).problems:
@@ -111,7 +115,7 @@ class IntentDispatcher:
         )
         if (block := first_block(context, subject, Stage.DISPATCH)) is not None:
             waits = "gone" if block.cause is Cause.OUTDATED else "waits"
-            return _answer(row, end_blocked(tx, row, block) or waits, block.reason, block=block)
+            return _dispatch_result(row, end_blocked(tx, row, block) or waits, block.reason, block=block)
         record = self._gate.prepare(
             tx, msgspec.structs.replace(decision, request=subject.request), subject.approval
         ).record
@@ -119,7 +123,7 @@ class IntentDispatcher:
         tx.intents.link(row, action_seq=record.seq)
         if decision.action_seq is not None:
             context.budgets.forget_uses()
-        return _answer(row, "goes", decision.reason, record=record)
+        return _dispatch_result(row, "goes", decision.reason, record=record)
 
 
 def _accepted(
@@ -147,7 +151,11 @@ def _accepted(
             if block := context.evaluate(record.request, approval=approval, exclude=record.decision_seq).block:
                 busy[record.request.target] = block
     return (
-        [_answer(row, "waits", block.reason, block=block) for row in rows if (block := busy.get(row.intent.service))],
+        [
+            _dispatch_result(row, "waits", block.reason, block=block)
+            for row in rows
+            if (block := busy.get(row.intent.service))
+        ],
         [row for row in rows if row.intent.service not in busy],
     )
 
@@ -155,17 +163,17 @@ def _accepted(
 def _inconsistent(tx: Tx, row: IntentRow, decision: ActionDecision | None) -> DispatchResult:
     """Reject an intent that disagrees with its decision, unless it has moved on since it was read."""
     if tx.intents.get(row.seq) != row:
-        return _answer(row, "gone", f"{row.id} has just changed")
+        return _dispatch_result(row, "gone", f"{row.id} has just changed")
     reason = report_inconsistency(tx, row, decision, None)
     reject(tx, row, reason)
-    return _answer(row, "rejected", reason)
+    return _dispatch_result(row, "rejected", reason)
 
 
 def _deferred(row: IntentRow) -> DispatchResult:
-    return _answer(row, "deferred", "deferred: this pass reached its action limit")
+    return _dispatch_result(row, "deferred", "deferred: this pass reached its action limit")
 
 
-def _answer(
+def _dispatch_result(
     row: IntentRow, result: str, reason: str, *, record: OutboxRecord | None = None, block: Block | None = None
 ) -> DispatchResult:
     until = None if block is None else block.until

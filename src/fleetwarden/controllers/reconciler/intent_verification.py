@@ -62,7 +62,7 @@ class IntentVerifier:
                 return self._agreed(tx, row, observed)
             convergence = _contradicted(convergence, observed)
         if convergence.deadline is not None and tx.now() >= convergence.deadline:
-            return self._never(tx, row, convergence)
+            return self._fail_unconverged(tx, row, convergence)
         if convergence != row.convergence:
             tx.intents.note_convergence(row, convergence)
         return 0
@@ -80,7 +80,7 @@ class IntentVerifier:
     @staticmethod
     def _agreed(tx: Tx, row: IntentRow, observed: ObservedService) -> int:
         """Move to observed on the first match, and to verified on a later one with no contradiction between."""
-        known, evidence = row.convergence, _evidence(observed)
+        known, evidence = row.convergence, _observation_evidence(observed)
         first = known.observed_at is None
         seen = msgspec.structs.replace(known, evidence=evidence)
         if first:
@@ -100,7 +100,7 @@ class IntentVerifier:
         return 1
 
     @staticmethod
-    def _never(tx: Tx, row: IntentRow, convergence: Convergence) -> int:
+    def _fail_unconverged(tx: Tx, row: IntentRow, convergence: Convergence) -> int:
         name, wanted = row.intent.service, row.intent.desired_replicas
         reason = f"{wanted} ready replicas were not verified by {rfc3339(convergence.deadline)}"
         tx.intents.move(row, IntentState.FAILED, note=reason, convergence=convergence)
@@ -151,11 +151,11 @@ def _overtaken(tx: Tx, row: IntentRow, observed: ObservedService | None) -> Inte
 
 def _contradicted(known: Convergence, observed: ObservedService) -> Convergence:
     return msgspec.structs.replace(
-        known, observed_at=None, against_at=observed.observed_at, evidence=_evidence(observed)
+        known, observed_at=None, against_at=observed.observed_at, evidence=_observation_evidence(observed)
     )
 
 
-def _evidence(observed: ObservedService) -> Mapping[str, JsonValue]:
+def _observation_evidence(observed: ObservedService) -> Mapping[str, JsonValue]:
     return {
         "observed_at": observed.observed_at,
         "ready": observed.ready,

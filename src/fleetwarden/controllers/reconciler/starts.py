@@ -10,7 +10,10 @@ from fleetwarden.domain.releases.revisions import AS_BEFORE, states
 
 
 def starts_for(context: PolicyContext, start: ActionRequest) -> list[ActionRequest]:
-    """The requests to make for this start. Both are made once starting it as it last ran has failed."""
+    """Return the requests for this start: as declared, or as the service last ran if policy requires.
+
+    Both are returned once starting the service as it last ran has failed.
+    """
     tx, name = context.tx, start.target
     service = context.configuration.last_good_fleet.services.get(name)
     if service is None:

@@ -57,12 +57,12 @@ class ReconcileTrigger:
         if not names:
             return 0
         try:
-            return self._run(names)
+            return self._reconcile_affected(names)
         except BaseException:
             self._wakes.enqueue(names, wake=False)
             raise
 
-    def _run(self, names: Collection[str]) -> int:
+    def _reconcile_affected(self, names: Collection[str]) -> int:
         self._publish(names)
         if len(names) <= NAMES_MAX:
             if (fence := self._lease()) is None:

@@ -50,7 +50,7 @@ class Heartbeat:
         """Renew the leases once. An unreachable store does not raise; the leases are left to expire."""
         pause = self._ttl_s / BEATS_PER_LIFE
         try:
-            extended, lost, others, now = self._store.transact("heartbeat", lambda tx: self._run(tx, wanted))
+            extended, lost, others, now = self._store.transact("heartbeat", lambda tx: self._renew_leases(tx, wanted))
         except FleetError as error:
             log.warning("no heartbeat", error=str(error))
             return Beat(next_s=pause / 2)
@@ -65,7 +65,7 @@ class Heartbeat:
                 pause = min(pause, max(PAUSE_MIN_S, seconds(ends - now)))
         return Beat(extended=tuple(extended), lost=tuple(lost), next_s=pause)
 
-    def _run(
+    def _renew_leases(
         self, tx: Tx, wanted: Sequence[LeaseRequest]
     ) -> tuple[list[LeaseFence], list[str], Mapping[tuple[str, str], Micros], Micros]:
         extended, lost = [], []

@@ -129,7 +129,7 @@ class Loop:
         wanted = []
         for name, subscription in self._subscriptions.items():
             fence = fences.get(name)
-            if subscription.elected and not (fence is not None and self._late(name, subscription)):
+            if subscription.elected and not (fence is not None and self._overdue_reason(name, subscription)):
                 wanted.append(
                     LeaseRequest(name=name, shard=subscription.shard, fence=None if fence is None else fence[0])
                 )
@@ -235,7 +235,8 @@ class Loop:
     def hung(self) -> bool:
         """Whether a vital pass is overdue."""
         return any(
-            subscription.vital and self._late(name, subscription) for name, subscription in self._subscriptions.items()
+            subscription.vital and self._overdue_reason(name, subscription)
+            for name, subscription in self._subscriptions.items()
         )
 
     def watch_over(self) -> list[str]:
@@ -251,7 +252,7 @@ class Loop:
                 log.error("controller thread died", tick=name)
                 self._spawn(name)
                 restarted.append(name)
-            late = self._late(name, subscription)
+            late = self._overdue_reason(name, subscription)
             self.states[name].late = late
             self.states[name].slow = "" if late else self._slow(name, subscription)
             self._health.overdue(name, late if subscription.vital else "")
@@ -270,7 +271,7 @@ class Loop:
         bound = max(subscription.interval_s, SLOW_MIN_S)
         return f"its last pass took {state.took_s:.0f} s, more than {bound:.0f} s" if state.took_s > bound else ""
 
-    def _late(self, name: str, subscription: Subscription) -> str:
+    def _overdue_reason(self, name: str, subscription: Subscription) -> str:
         state = self.states[name]
         if state.last_begun is None:
             return ""
@@ -289,10 +290,10 @@ class Loop:
         for thread in threads:
             thread.join(max(0.0, until - self._clock.monotonic()))
         ended = not any(thread.is_alive() for thread in threads)
-        self._release()
+        self._release_all_leases()
         return ended
 
-    def _release(self) -> None:
+    def _release_all_leases(self) -> None:
         for fence, _ in list(self._fences.values()):
             try:
                 self._store.transact("release_lease", partial(self._release_lease, fence))

@@ -30,7 +30,8 @@ class Wakeups:
     ) -> None:
         """Connect to other planes, broadcasting through `ring`.
 
-        `along` maps a controller to the local ones woken with it. `hears` lists those that other planes may wake.
+        `along` maps a controller to the local controllers that wake with it. `hears` lists the controllers that other
+        planes may wake.
         """
         self._ring, self._along, self._hears = ring, along, frozenset(hears)
 
@@ -57,7 +58,7 @@ class Wakeups:
             self.event(controller).set()
 
     def waker(self, name: str) -> Callable[[], None]:
-        """A call to hand to `tx.after_commit`."""
+        """Return a callback for `tx.after_commit` that wakes the controller in every plane."""
         return partial(self.everywhere, name)
 
     def enqueue(self, services: Collection[str], *, wake: bool = True) -> None:
@@ -76,7 +77,7 @@ class Wakeups:
                 self._ring(_SERVICES + " ".join(services[first : first + _NAMES_PER_MESSAGE]))
 
     def reconciler(self, *services: str) -> Callable[[], None]:
-        """`reconcile` as a call to hand to `tx.after_commit`."""
+        """Return a callback for `tx.after_commit` that calls `reconcile` for these services."""
         return partial(self.reconcile, *services)
 
     def queued(self, *, take: bool = False) -> frozenset[str]:

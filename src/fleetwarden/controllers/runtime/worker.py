@@ -82,10 +82,10 @@ class Worker:
             log.exception("work failed", work=item.seq, kind=item.kind)
             self._failed(item, f"{type(error).__name__}: {error}")
         else:
-            self._settle(item, lambda tx: self._follow(tx, item, step))
+            self._settle(item, lambda tx: self._complete_or_reschedule(tx, item, step))
 
     @staticmethod
-    def _follow(tx: Tx, item: WorkItem, step: Step) -> None:
+    def _complete_or_reschedule(tx: Tx, item: WorkItem, step: Step) -> None:
         if step.after_s is None:
             tx.work.complete(item.seq, item.token, {"note": step.note, **step.result})
         else:

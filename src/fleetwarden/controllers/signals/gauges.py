@@ -24,7 +24,7 @@ class LocalGauges:
     name = LOCAL
 
     def __init__(self, definitions: Mapping[str, Definition]) -> None:
-        """Raises Misconfigured for a definition that names no service."""
+        """Create unset gauges from their definitions. Raises Misconfigured if one names no service."""
         for name, definition in definitions.items():
             if not definition.services:
                 raise Misconfigured(f"gauge {name} names no service", hint="list its services with services=(…)")
@@ -33,8 +33,10 @@ class LocalGauges:
         self._kept: dict[Pair, tuple[float, Micros]] = {}
 
     def set(self, service: str, signal: str, value: float, observed_at: Micros) -> None:
-        """Set one gauge.  `observed_at`: when it was read, on the store's time scale.  Raises Misconfigured for a
-        pair that is not defined."""
+        """Set one gauge. Raises Misconfigured if the service and signal have no gauge.
+
+        `observed_at` is when the value was read, on the store's time scale.
+        """
         self.set_all(service, {signal: value}, observed_at)
 
     def set_all(self, service: str, values: Mapping[str, float], observed_at: Micros) -> None:

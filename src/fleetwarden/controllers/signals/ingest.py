@@ -78,7 +78,7 @@ class SignalIntake:
         fleet = self._configuration.current().last_good_fleet
 
         def run(tx: Tx) -> list[Rejected]:
-            found = self._judge(tx, samples, tx.now(), fleet)
+            found = self._rejected_samples(tx, samples, tx.now(), fleet)
             if found:
                 return found
             for sample in samples:
@@ -98,7 +98,7 @@ class SignalIntake:
                     self.rejections[key] += 1
         return found
 
-    def _judge(self, tx: Tx, samples: Sequence[SentSample], now: Micros, fleet: Fleet) -> list[Rejected]:
+    def _rejected_samples(self, tx: Tx, samples: Sequence[SentSample], now: Micros, fleet: Fleet) -> list[Rejected]:
         document = self._document()
         kinds = {
             (definition.kind, definition.unit, definition.aggregation)
@@ -116,7 +116,7 @@ class SignalIntake:
             if problem is None and (sample.kind, sample.unit, sample.aggregation) not in kinds:
                 problem = Rejection.UNDEFINED, _undeclared(sample, document.definitions)
             if problem is None:
-                problem = self._attested(sample) or _sequence(sample, marks, fitting, sources_max)
+                problem = self._attested(sample) or _check_and_advance_sequence(sample, marks, fitting, sources_max)
             if problem is not None:
                 found.append(Rejected(index, *problem))
         return found
@@ -147,7 +147,9 @@ def _undeclared(sample: SentSample, definitions: Mapping[str, Definition]) -> st
     return f"{message} is declared in signals.yml; declared: {', '.join(known) + more if known else 'none'}"
 
 
-def _sequence(sample: SentSample, marks: dict[str, int], fitting: set[str], limit: int) -> tuple[Rejection, str] | None:
+def _check_and_advance_sequence(
+    sample: SentSample, marks: dict[str, int], fitting: set[str], limit: int
+) -> tuple[Rejection, str] | None:
     if sample.sequence is None:
         return None
     known = marks.get(sample.source)

@@ -120,18 +120,18 @@ def answers_of(
         for sample in page.samples:
             for pair, definition in by_service.get(sample.service, ()):
                 known = newest[pair].get(sample.source)
-                if _fits(sample, definition) and (known is None or _at(known) < _at(sample)):
+                if _matches_definition(sample, definition) and (known is None or _at(known) < _at(sample)):
                     newest[pair][sample.source] = sample
         for rejection in page.rejections:
             for pair, definition in by_service.get(rejection.refused.service, ()):
-                if not _fits(rejection.refused, definition):
+                if not _matches_definition(rejection.refused, definition):
                     continue
                 silent.setdefault(pair, set()).add(rejection.refused.source)
                 if pair not in refused or _at(refused[pair].refused) < _at(rejection.refused):
                     refused[pair] = rejection
     return {
         pair: _ambiguous(pair, definition, by_service[pair.service], name)
-        or _answer(
+        or _combine_samples(
             pair, definition, newest[pair].values(), refused.get(pair), now, name, cut=cut, silent=silent.get(pair, ())
         )
         for pair, definition in wanted.items()
@@ -159,7 +159,7 @@ def _at(sample: SentSample) -> Micros:
     return sample.sampled_at or 0
 
 
-def _fits(sample: SentSample, definition: Definition) -> bool:
+def _matches_definition(sample: SentSample, definition: Definition) -> bool:
     return (
         sample.kind == definition.kind
         and sample.unit == definition.unit
@@ -168,7 +168,7 @@ def _fits(sample: SentSample, definition: Definition) -> bool:
     )
 
 
-def _answer(
+def _combine_samples(
     pair: Pair,
     definition: Definition,
     samples: Collection[SentSample],
@@ -179,7 +179,10 @@ def _answer(
     cut: bool,
     silent: Collection[str],
 ) -> Reading:
-    """Each sender is a series: totals are summed and per-replica values averaged. Its name may end in `/VERSION`."""
+    """Combine the senders' samples into one reading: totals are summed, per-replica values averaged.
+
+    Each sender is one series. A sender's name may end in `/VERSION`.
+    """
     if samples:
         sample = max(samples, key=_at)
         fresh = [other for other in samples if seconds(now - _at(other)) <= definition.max_age_s] or [sample]

@@ -44,7 +44,7 @@ class SignalReader:
         monotonic: Callable[[], float],
         caps: SignalCaps = GLOBAL_CAPS,
     ) -> None:
-        """Raises Misconfigured if a remote source has no real authenticator."""
+        """Create a reader. Raises Misconfigured if a remote source has no real authenticator."""
         if source.remote and (authenticator is None or authenticator.fixture):
             raise Misconfigured(
                 f"{source.name} is remote, and its samples would not be authenticated",
@@ -76,29 +76,29 @@ class SignalReader:
         place = Position(query_digest=digest, snapshot=query.snapshot, after="", number=0, items=0)
         if cursor:
             place = position_of(cursor, digest)
-        return self._walk(
+        return self._iterate_pages(
             query, place, now, services, ReplayGuard(self._caps.guard_sources) if guard is None else guard
         )
 
-    def _walk(
+    def _iterate_pages(
         self, query: SignalQuery, place: Position, now: Micros, services: Container[str], guard: ReplayGuard
     ) -> Iterator[SignalPage]:
         spent = 0.0
         while True:
             started = self._monotonic()
             limit = min(query.page_size, query.max_items - place.items)
-            found = self._fetch(query, place, max(limit, 1), query.timeout_s - spent)
-            page, place = self._judged(query, place, found, now, services, guard)
+            found = self._fetch_page(query, place, max(limit, 1), query.timeout_s - spent)
+            page, place = self._validate_page(query, place, found, now, services, guard)
             spent += self._monotonic() - started
             if spent > query.timeout_s:
-                raise _timed_out(self._source.name, query)
+                raise _timeout_error(self._source.name, query)
             yield page
             if not page.next_cursor:
                 return
 
-    def _fetch(self, query: SignalQuery, place: Position, limit: int, left: float) -> SourcePage:
+    def _fetch_page(self, query: SignalQuery, place: Position, limit: int, left: float) -> SourcePage:
         if left <= 0:
-            raise _timed_out(self._source.name, query)
+            raise _timeout_error(self._source.name, query)
         try:
             found = self._source.page(query, place.query_digest, place.after, limit, left)
         except FleetError:
@@ -118,7 +118,7 @@ class SignalReader:
             raise _refused(SignalFault.PAGE_REPEATS, f"{self._source.name} returned no cursor for its next page")
         return found
 
-    def _judged(
+    def _validate_page(
         self,
         query: SignalQuery,
         place: Position,
@@ -130,7 +130,7 @@ class SignalReader:
         good: list[SentSample] = []
         bad: list[PageRejection] = []
         for index, sample in enumerate(found.samples):
-            problem = self._problem(query, sample, now, services) or guard.problem(sample)
+            problem = self._sample_rejection(query, sample, now, services) or guard.problem(sample)
             if problem is None:
                 good.append(sample)
             else:
@@ -157,7 +157,7 @@ class SignalReader:
         )
         return page, after
 
-    def _problem(
+    def _sample_rejection(
         self, query: SignalQuery, sample: SentSample, now: Micros, services: Container[str]
     ) -> tuple[Rejection, str] | None:
         rejection = judge(sample, now, services) or _other_scope(query, sample)
@@ -192,7 +192,7 @@ def _refused(fault: SignalFault, why: str) -> Refused:
     return Refused(why, code=fault.value)
 
 
-def _timed_out(name: str, query: SignalQuery) -> Retryable:
+def _timeout_error(name: str, query: SignalQuery) -> Retryable:
     return Retryable(
         f"{name} was not read within {query.timeout_s:g} s",
         code=SignalFault.TIMED_OUT.value,

@@ -22,11 +22,11 @@ def reported(tx: Tx, key: str) -> Reported | None:
         return None
     names = record.application.names
     histories = tx.releases.these(names)
-    reports = {name: _report(tx, histories.get(name) or History(service=name), key) for name in names}
+    reports = {name: _member_report(tx, histories.get(name) or History(service=name), key) for name in names}
     return application_release.reported(record, reports)
 
 
-def _report(tx: Tx, history: History, key: str) -> Report:
+def _member_report(tx: Tx, history: History, key: str) -> Report:
     requested = {each.request.kind for each in tx.approvals.open_of(history.service)}
 
     def progress(kind: Kind) -> tuple[Progress, OutboxRecord | None]:

@@ -63,7 +63,10 @@ def record_recall(tx: Tx, request: ActionRequest) -> None:
 
 
 def authors_of(tx: Tx, request: ActionRequest, implied: Sequence[ActionRequest]) -> list[Author | None]:
-    """The author of a controller's request, and then of each of its implied kinds. None where there is none."""
+    """Return the authors of a controller's request and of each implied kind, in that order.
+
+    An entry is None if that request has no author.
+    """
     if request.source == Source.DEPLOY_WATCH:
         goals = [_rollback_goal_of(tx, request), *(None for _ in implied)]
     elif request.source in (Source.RECONCILER, Source.FOLLOW) and not _follows_reboot(request):
@@ -80,7 +83,7 @@ def goals_reached(tx: Tx, record: OutboxRecord) -> None:
 
     An action that nobody has set off also ends the older goals of its aspect, since the service has moved on.
     """
-    reached = _reached_by(record.request)
+    reached = _goals_reached_by(record.request)
     if not reached or not (stored := _stored(tx, record.request.target)):
         return
     main = reached[0]
@@ -91,8 +94,8 @@ def goals_reached(tx: Tx, record: OutboxRecord) -> None:
         _store(tx, record.request.target, kept)
 
 
-def _reached_by(request: ActionRequest) -> list[Goal]:
-    """The goal of the request's own kind comes first."""
+def _goals_reached_by(request: ActionRequest) -> list[Goal]:
+    """Return the goals that the request reaches, with the goal of its own kind first."""
     goals = [goal] if (goal := goal_of(request)) else []
     if request.kind in (Kind.START, Kind.SCALE) and (replicas := request.params.get("replicas")):
         goals += [RUNNING, count_goal(replicas)]
@@ -102,7 +105,7 @@ def _reached_by(request: ActionRequest) -> list[Goal]:
 
 
 def _rollback_goal_of(tx: Tx, request: ActionRequest) -> Goal | None:
-    """None for the rollback of a release that has failed by itself."""
+    """Return the goal of a rollback request, or None if its release failed by itself."""
     release = tx.releases.of(request.target).of_rollback(request.key) if request.kind == Kind.ROLLBACK else None
     if release is None or release.cause not in (FailureCause.ABORTED, FailureCause.TOGETHER):
         return None
@@ -110,12 +113,12 @@ def _rollback_goal_of(tx: Tx, request: ActionRequest) -> Goal | None:
 
 
 def _rollback_goal(release: Release) -> Goal:
-    """The members of an application share this goal."""
+    """Return the goal of rolling back this release, which the members of an application share."""
     return Goal(aspect=Aspect.ROLLBACK, value=release.application or str(release.number))
 
 
 def _follows_reboot(request: ActionRequest) -> bool:
-    """A start after a reboot is a repair."""
+    """Whether the request starts a service after a reboot, which counts as a repair."""
     return request.direction == "up" and request.evidence.facts.get("presence") == Presence.NOT_SINCE_BOOT
 
 
@@ -127,7 +130,7 @@ def _stored(tx: Tx, service: str) -> list[Authorship]:
 
 
 def _from_0_4_0(tx: Tx, service: str, stored: dict[str, object]) -> list[Authorship]:
-    """That release recorded only the author of the last `override set`."""
+    """Read authorship as stored by 0.4.0, which recorded only the author of the last `override set`."""
     author = msgspec.convert({key: stored[key] for key in Author.__struct_fields__}, Author)
     return [
         Authorship(goal=goal, author=author, at=override.at)

@@ -27,7 +27,7 @@ class ConfigSnapshots:
         in_force = {(text.kind, text.name, text.digest): text for text in configuration.texts}
         fresh = [text for key, text in in_force.items() if key not in self._kept]
         for text in fresh:
-            _write(tx, text)
+            _store_text(tx, text)
         if fresh:
             remember_policy(tx, configuration)
             tx.after_commit(lambda: self._remember(frozenset(in_force)))
@@ -64,7 +64,10 @@ def _digests(tx: Tx, texts: Sequence[SourceText]) -> list[str]:
 
 
 def last_good_registries(tx: Tx, path: str) -> list[list[str]]:
-    """The stored registry with any override layer, after the earlier ones whose entries are still in force."""
+    """Return the texts of the earlier registries whose entries still apply, then of the last good one.
+
+    Each version includes any override layer.
+    """
     versions = [*(tx.facts.get(file_fact("entries", path)) or ()), tx.facts.get(file_fact("registry", path)) or ()]
     bodies = ([text.body for text in map(tx.texts.get, digests) if text is not None] for digests in versions)
     return [each for each in bodies if each]
@@ -75,7 +78,7 @@ def file_fact(name: str, path: str) -> str:
     return f"last_good_{name}:{hashlib.sha256(path.encode(errors='replace')).hexdigest()[:16]}"
 
 
-def _write(tx: Tx, text: SourceText) -> None:
+def _store_text(tx: Tx, text: SourceText) -> None:
     digest = tx.texts.keep(kind=text.kind, name=text.name, body=text.body)
     tx.journal.write(
         topic="configuration",

@@ -44,8 +44,10 @@ def effective_configuration(tx: Tx, configuration: Configuration, about: Sequenc
 
     def over(fleet: Fleet) -> Fleet:
         new = {
-            name: _held_back(
-                layered(_counted(fleet.services[name], counts), overrides.get(name), changes.get(name, ())),
+            name: _with_redeploy_blocks(
+                layered(
+                    _with_last_scaled_count(fleet.services[name], counts), overrides.get(name), changes.get(name, ())
+                ),
                 undone.get(name),
                 histories.get(name),
                 marks,
@@ -103,7 +105,7 @@ def _left_by_load(tx: Tx, configuration: Configuration, allocated: Mapping[str, 
     }
 
 
-def _counted(service: Service, counts: Mapping[str, int]) -> Service:
+def _with_last_scaled_count(service: Service, counts: Mapping[str, int]) -> Service:
     count = counts.get(service.name)
     if count is None:
         return service
@@ -111,7 +113,9 @@ def _counted(service: Service, counts: Mapping[str, int]) -> Service:
     return msgspec.structs.replace(service, replicas=count, declared_replicas=service.replicas, source=source)
 
 
-def _held_back(service: Service, last: RanVersion | None, history: History | None, marks: QuarantineState) -> Service:
+def _with_redeploy_blocks(
+    service: Service, last: RanVersion | None, history: History | None, marks: QuarantineState
+) -> Service:
     """Annotate the service if its declared revision is quarantined or was rolled back.
 
     Clearing a quarantine also lifts the block from an earlier rollback, and so does editing the failed definition.

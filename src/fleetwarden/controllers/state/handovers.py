@@ -16,8 +16,11 @@ def _stored(tx: Tx) -> dict[str, Mapping[str, str]]:
     return dict(tx.facts.get(FACT) or {})
 
 
-def _possible(fleet: Fleet, names: Collection[str] | None) -> bool:
-    """Saves the query for services without external autoscalers. For a whole fleet, the query is cheaper."""
+def _may_have_handover(fleet: Fleet, names: Collection[str] | None) -> bool:
+    """Whether the handovers need to be queried: only external autoscalers can have one.
+
+    For a whole fleet this is always true, because the query is cheaper than the check.
+    """
     services = filter(None, map(fleet.services.get, names or ()))
     return names is None or any(service.capabilities.external_scaling for service in services if service.spec)
 
@@ -27,7 +30,7 @@ def with_handovers(tx: Tx, configuration: Configuration, only: Collection[str] |
     fleet = configuration.last_good_fleet
     modes = {
         name: entry["mode"]
-        for name, entry in (_stored(tx).items() if _possible(fleet, only) else ())
+        for name, entry in (_stored(tx).items() if _may_have_handover(fleet, only) else ())
         if (only is None or name in only) and name in fleet.services and _applies(entry, fleet.services[name])
     }
     if not modes:
@@ -50,7 +53,7 @@ def record_handover(tx: Tx, declared: Service, mode: str) -> None:
 
 def outdated(tx: Tx, fleet: Fleet, covered: Callable[[str], bool]) -> list[str]:
     """The `covered` services whose declared mode has changed since their handover, or that were removed."""
-    if fleet.error or fleet.problems or not _possible(fleet, None):
+    if fleet.error or fleet.problems or not _may_have_handover(fleet, None):
         return []
     services = fleet.services
     return [

@@ -25,7 +25,10 @@ def shared_quarantine(tx: Tx, version: str) -> str:
 
 
 def unverified(tx: Tx, required: VerifiedOn, service: Service, version: str, fleet: Iterable[Service]) -> str:
-    """Why a deploy of this version does not meet the requirement, or "". A tag may move, so it proves nothing."""
+    """Return why a deploy of this version does not meet the `verified_on` requirement, or "".
+
+    A tag may move, so it proves nothing.
+    """
     name = digest_in(version) or ("" if service.capabilities.adopts else version)
     if not name:
         return f"{version} names no digest, so it cannot be shown to have passed on {required}: deploy IMAGE:TAG@DIGEST"

@@ -58,7 +58,7 @@ class PendingScaleApprovals:
             if not covered_by(fence)(row.intent.service):
                 continue
             before = want_of(row)
-            support, reason = _support(row, table, columns, verdicts)
+            support, reason = _classify_support(row, table, columns, verdicts)
             updated, ended = heard(before, support, reason, at, self._validity)
             if ended is not None or updated != before:
                 updates.append((row.seq, updated, ended))
@@ -68,7 +68,7 @@ class PendingScaleApprovals:
         def run(tx: Tx) -> int:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            return sum(_keep(tx, seq, updated, ended) for seq, updated, ended in updates)
+            return sum(_update_or_withdraw(tx, seq, updated, ended) for seq, updated, ended in updates)
 
         return self._store.transact("open_questions", run)
 
@@ -133,7 +133,7 @@ def _needs_approval(row: IntentRow) -> bool:
     return pending and row.intent.operation is IntentOperation.SCALE
 
 
-def _keep(tx: Tx, seq: int, want: Want, ended: str | None) -> int:
+def _update_or_withdraw(tx: Tx, seq: int, want: Want, ended: str | None) -> int:
     row = tx.intents.get(seq)
     if row.state not in _OPEN:
         return 0
@@ -143,7 +143,7 @@ def _keep(tx: Tx, seq: int, want: Want, ended: str | None) -> int:
     return 0
 
 
-def _support(row: IntentRow, table: BlockTable, columns: Seen, verdicts: Verdicts) -> tuple[Says, str]:
+def _classify_support(row: IntentRow, table: BlockTable, columns: Seen, verdicts: Verdicts) -> tuple[Says, str]:
     """Classify this tick's support for the intent, with a reason."""
     number = table.index.get(row.intent.service)
     if number is None:

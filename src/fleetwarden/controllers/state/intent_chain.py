@@ -75,9 +75,9 @@ def chain_of(row: IntentRow, decision: ActionDecision | None, record: OutboxReco
     """Build and check the chain of an intent, its decision and its outbox record."""
     intent = row.intent
     try:
-        decided = None if decision is None else _decision(intent, decision)
-        execution = None if record is None else _execution(intent, record)
-        outcome = _outcome(row)
+        decided = None if decision is None else _scale_decision(intent, decision)
+        execution = None if record is None else _scale_execution(intent, record)
+        outcome = _observed_outcome(row)
     except ValueError as error:
         return Chain(
             intent=intent, decision=None, execution=None, outcome=None, problems=(f"a record is invalid: {error}",)
@@ -145,7 +145,7 @@ def _revision(intent: ScaleIntent, request: ActionRequest) -> _Revision:
     return _Revision(revision=intent.revision, fence=intent.fence)
 
 
-def _decision(intent: ScaleIntent, decision: ActionDecision) -> ScaleDecision:
+def _scale_decision(intent: ScaleIntent, decision: ActionDecision) -> ScaleDecision:
     stored = _revision(intent, decision.request)
     return ScaleDecision(
         intent_id=decision.request.key,
@@ -156,8 +156,11 @@ def _decision(intent: ScaleIntent, decision: ActionDecision) -> ScaleDecision:
     )
 
 
-def _execution(intent: ScaleIntent, record: OutboxRecord) -> ScaleExecution:
-    """The fence is the one that the request was decided under: `record.fence` is the executor's own lease."""
+def _scale_execution(intent: ScaleIntent, record: OutboxRecord) -> ScaleExecution:
+    """Convert the outbox record to the execution of the intent's lifecycle chain.
+
+    Its fence is the one that the request was decided under: `record.fence` is the executor's own lease.
+    """
     stored, phase = _revision(intent, record.request), _PHASES[record.state]
     rolls_back = intent.operation is IntentOperation.ROLLBACK
     return ScaleExecution(
@@ -181,7 +184,7 @@ def _failure_code(record: OutboxRecord) -> str:
     return record.outcome.code if record.outcome is not None and record.outcome.code in _FAILURES else "refused"
 
 
-def _outcome(row: IntentRow) -> ObservedOutcome | None:
+def _observed_outcome(row: IntentRow) -> ObservedOutcome | None:
     if (status := outcome_status(row)) is None:
         return None
     intent, known = row.intent, row.convergence

@@ -14,7 +14,10 @@ NAMED_MAX = 10  # of the services of an incident, whose versions get short names
 
 
 def version_names(tx: Tx, services: Collection[str], *, present: bool = False) -> dict[str, Names]:
-    """By service. Names for the `present` do not fit earlier releases."""
+    """Return the short names of each service's versions, by service.
+
+    With `present`, the names describe what runs now and do not fit earlier releases.
+    """
     if not services:
         return {}
     updates, histories = updates_of(tx, services), tx.releases.these(list(services))
@@ -34,14 +37,17 @@ def version_names(tx: Tx, services: Collection[str], *, present: bool = False) -
 
 
 def updates_of(tx: Tx, services: Collection[str]) -> Mapping[str, Update]:
-    """The update state of at least these services. Those of a page are read one by one, and more all at once."""
+    """Return the update state of at least these services.
+
+    Up to a page of services is read individually. For more, all states are read at once.
+    """
     if len(services) > READ_SINGLY_MAX:
         return tx.updates.all()
     return {name: update for name in services if (update := tx.updates.get(name)) is not None}
 
 
 def incident_names(tx: Tx, incidents: Sequence[Incident]) -> Mapping[int, Names]:
-    """By incident."""
+    """Return the short version names of each incident's services, by incident number."""
     about = {
         each.seq: {each.subject, *(service.name for service in each.services[:NAMED_MAX])} - {""}
         for each in incidents

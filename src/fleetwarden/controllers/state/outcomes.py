@@ -41,10 +41,12 @@ def outcome_behind(tx: Tx, incident: Incident) -> ReleaseOutcome | None:
     ]
     if not candidates:
         return None
-    return _outcome(tx, *min(candidates, key=lambda each: (each[1].halted, each[0].service != incident.subject)))
+    return _release_outcome(
+        tx, *min(candidates, key=lambda each: (each[1].halted, each[0].service != incident.subject))
+    )
 
 
-def _outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
+def _release_outcome(tx: Tx, history: History, failed: Release) -> ReleaseOutcome:
     parts = _parts(tx, history, failed)
     names, current = version_names(tx, list(parts)), _in_place(history, history.current or failed)
     first_run = min(each.number for each in history.releases if each.revision.matches(current.revision))

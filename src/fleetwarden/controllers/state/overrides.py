@@ -102,7 +102,7 @@ def pin_override(tx: Tx, request: ActionRequest, service: Service) -> Override |
         _end_stop_by_others(tx, request)
     if count is None and state is None:
         if before is not None and before.state is not None:
-            _clear(tx, before, request)
+            _clear_override(tx, before, request)
         return None
     # An expiry must not end an override without one, which may have been set since the request.
     expires = FOR_S in request.params and (before is None or may_expire_over(before, service))
@@ -139,7 +139,7 @@ def _end_stop_by_others(tx: Tx, request: ActionRequest) -> None:
             end_drift(tx, change, ForeignState.REPLACED, by=request.requested_by, note=request.kind)
 
 
-def _clear(tx: Tx, override: Override, request: ActionRequest) -> None:
+def _clear_override(tx: Tx, override: Override, request: ActionRequest) -> None:
     tx.service_overrides.end(override.seq, how="cleared", by=request.requested_by)
     tx.journal.write(
         topic="override",

@@ -28,7 +28,7 @@ def queue_rollback(tx: Tx, service: str, release: Release, delay: Micros = 0) ->
 
 
 def queue_next_attempt(tx: Tx, service: str, release: Release, delay: Micros = 0) -> None:
-    """Have the release's rollback proposed again, under a new key."""
+    """Queue the release's rollback again, under a new key."""
     releases.rollback_lost(tx, service, release.number)
     for watch_seq in tx.watches.these([release.watch_seq] if release.watch_seq else []):
         tx.watches.follow_again(watch_seq)

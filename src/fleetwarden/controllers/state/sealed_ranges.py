@@ -27,5 +27,5 @@ def sealed_page(tx: Tx, after: int, sealed_to: int, size: int) -> tuple[list[Led
 
 
 def exported(item_type: str, entry: LedgerItem) -> LedgerItem:
-    """A ledger entry as an export item, without the store's own id for it."""
+    """Convert a ledger entry to an export item, without the store's own id for the entry."""
     return {"type": item_type, **{key: value for key, value in entry.items() if key != "entry"}}

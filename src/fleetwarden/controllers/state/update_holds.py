@@ -51,7 +51,7 @@ def hold_of_quarantine(row: Quarantine) -> Hold:
 
 
 def approval_ended(tx: Tx, approval: ActionApproval) -> None:
-    """Hold the image of an update whose approval was rejected or has expired."""
+    """Place a hold on the image of an update whose approval was rejected or has expired."""
     place(tx, hold_of_approval(approval))
 
 

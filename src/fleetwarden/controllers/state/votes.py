@@ -12,7 +12,10 @@ from fleetwarden.ports.stores import StoredToken, Tx
 
 
 def withdraw_votes_of(tx: Tx, revoked: Sequence[StoredToken], by: str) -> None:
-    """Withdraw these tokens' votes. One from a release that did not record its token is matched by its person."""
+    """Withdraw the votes that were cast with these revoked tokens.
+
+    A vote from a release that did not record its token is matched by its person.
+    """
     names, persons = {token.name for token in revoked}, {token.person for token in revoked}
     for approval in tx.approvals.in_state(*OPEN_APPROVALS):
         voters = [
@@ -29,7 +32,7 @@ def require_approvers(tx: Tx, approval: ActionApproval, needed: Needed, *, self_
     if needed != approval.needed:
         approval = tx.approvals.amend(approval.seq, needed=needed)
         quorums = " and ".join(f"{part.count} of {_teams(part)}" for part in needed.parts)
-        _note(tx, approval, "gate", f"{approval.id} now needs {quorums}: its approvers have changed")
+        _write_journal_warning(tx, approval, "gate", f"{approval.id} now needs {quorums}: its approvers have changed")
     valid = counted(approval, needed, self_approval=self_approval)
     voters = [vote.by for vote in approval.votes if vote not in valid]
     return withdraw_votes(tx, approval, voters, "the policy no longer accepts it", "gate") if voters else approval
@@ -37,7 +40,7 @@ def require_approvers(tx: Tx, approval: ActionApproval, needed: Needed, *, self_
 
 def withdraw_votes(tx: Tx, approval: ActionApproval, voters: Collection[str], why: str, by: str) -> ActionApproval:
     for voter in voters:
-        _note(tx, approval, by, f"the vote of {voter} on {approval.id} is withdrawn: {why}")
+        _write_journal_warning(tx, approval, by, f"the vote of {voter} on {approval.id} is withdrawn: {why}")
     return tx.approvals.amend(approval.seq, withdraw=voters)
 
 
@@ -45,7 +48,7 @@ def _teams(needed: Needed) -> str:
     return "nobody" if needed.nobody else f"team {' or '.join(needed.teams)}" if needed.teams else "any team"
 
 
-def _note(tx: Tx, approval: ActionApproval, by: str, summary: str) -> None:
+def _write_journal_warning(tx: Tx, approval: ActionApproval, by: str, summary: str) -> None:
     tx.journal.write(
         topic="approval",
         actor=by,

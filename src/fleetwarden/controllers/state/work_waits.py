@@ -18,6 +18,7 @@ _NEVER: Final = 2**53
 
 
 def waiting_since(tx: Tx, request: ActionRequest) -> Micros | None:
+    """Return when the request began to wait for work in progress, or None if it is not waiting."""
     if FACT not in request.evidence.facts:
         return None
     stored = tx.concerns.get(Topic.WORK_WAITS, _name(request))
@@ -75,7 +76,7 @@ class WorkWaits:
 
         A clock runs on while its request is tried, since the work may be back before the action begins.
         """
-        current = {each.name: each for each in (_concern(request, block) for request, block in found)}
+        current = {each.name: each for each in (_wait_concern(request, block) for request, block in found)}
         if not (current or self._may_have_any):
             return
         every = self._store.read(lambda tx: tx.concerns.open(Topic.WORK_WAITS))
@@ -100,7 +101,10 @@ def _name(request: ActionRequest) -> str:
 
 
 def _occurrence(request: ActionRequest) -> str:
-    """The clock begins anew once the service has changed, but not when another count or image is wanted."""
+    """Return the key that identifies one wait for work in progress.
+
+    The wait starts anew once the service has changed, but not when another count or image is wanted.
+    """
     return f"{request.kind} {request.evidence.facts.get('total' if request.kind == Kind.SCALE else 'version')}"
 
 
@@ -108,8 +112,8 @@ def _state(concern: Concern | None) -> object:
     return concern and (concern.occurrence, concern.due_at)
 
 
-def _concern(request: ActionRequest, block: Block | None) -> Concern:
-    """An overdue update is announced as a held one."""
+def _wait_concern(request: ActionRequest, block: Block | None) -> Concern:
+    """Return the concern that records a wait. An overdue update is announced as a held update instead."""
     is_due = block is not None and block.cause is Cause.WORK_OVERDUE and request.source != Source.FOLLOW
     change, command = waits.noun_of(request), waits.way_ahead(request)
     words = {"service": request.target, "change": change, "command": command}

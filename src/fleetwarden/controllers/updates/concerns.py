@@ -14,9 +14,10 @@ _FOR_A_PERSON = (UpdateState.AVAILABLE, UpdateState.HELD)
 
 
 def report_update(tx: Tx, update: Update, before: Update | None) -> None:
-    """Announce an image that needs a person: once, and again if its update becomes urgent or needs a retry.
+    """Update the concerns about an image that needs an operator, or that was passed over.
 
-    Announce once, too, what the service will never take by itself.
+    An image that needs an operator is announced once, and again if its update becomes urgent or needs a retry. An image
+    that the service will never take by itself is announced once.
     """
     service = update.service
     was_attempted = before is not None and (before.approval or before.state is UpdateState.UPDATING)
@@ -25,9 +26,9 @@ def report_update(tx: Tx, update: Update, before: Update | None) -> None:
     if not (update.available and (update.approval or update.state in _FOR_A_PERSON)):
         concerns.close(tx, Topic.UPDATE_WAITS, service)
     elif update.state in _FOR_A_PERSON and update.choice is None:
-        concerns.report(tx, _waiting(update))
+        concerns.report(tx, _waiting_update_concern(update))
     else:  # people know of the image, by its approval or by their own choice
-        concerns.report(tx, replace(_waiting(update), announced=True, is_open=False))
+        concerns.report(tx, replace(_waiting_update_concern(update), announced=True, is_open=False))
     if update.passed_over:
         reason = Found.NOT_UPDATED.of(service=service, why=update.reason)
         concerns.report(tx, _concern(Topic.UPDATE_PASSED_OVER, service, reason, update.passed_over))
@@ -35,7 +36,7 @@ def report_update(tx: Tx, update: Update, before: Update | None) -> None:
         concerns.close(tx, Topic.UPDATE_PASSED_OVER, service)
 
 
-def _waiting(update: Update) -> Concern:
+def _waiting_update_concern(update: Update) -> Concern:
     retry = update.command if update.verb is Verb.CHECK_UPDATES else ""
     if update.state is UpdateState.HELD:
         reason = Found.UPDATE_HELD.of(image=update.available, why=update.reason, retry=retry)

@@ -109,14 +109,17 @@ class UpdatePlanner:
         return is_pending and precheck(self.context, self._first_request(application))[1] is None
 
     def _request(self, member: Candidate, application: ApplicationUpdate) -> ActionRequest:
-        """The request shows the protection as the last update's examination has corrected it."""
+        """Build a member's request, with its protection as corrected by the last update's examination."""
         follower = member.follower
         if follower.observed.protection is not None:
             follower = replace(follower, observed=replace(follower.observed, protection=member.protection))
         return completed(self.request_of(follower, member.update), member, application, self.offers)
 
     def _first_request(self, application: ApplicationUpdate, *, is_automatic: bool = True) -> ActionRequest:
-        """A person who begins an update is not asked about places without a copy, which its preview names."""
+        """Build the request for an application's first member.
+
+        A manual update does not ask about places without a copy, because its preview names them.
+        """
         request = self._request(application.members[0], application)
         if is_automatic:
             request = asking_for_gaps(request, application)

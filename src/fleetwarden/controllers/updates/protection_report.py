@@ -38,7 +38,10 @@ class ProtectionReport:
     def update(
         self, followers: Sequence[Follower], services: Mapping[str, Service], changes: object, fence: LeaseFence
     ) -> None:
-        """`changes` differs from the last pass's whenever an answer or an update has changed. Raises Fenced."""
+        """Report which services are protected in their updates, if that has changed. Raises Fenced.
+
+        `changes` differs from the last pass's whenever an answer or an update has changed.
+        """
         updated = [each for each in followers if _is_updated(each)]
         inputs = fence, changes, set(services), {each.service.name: each.observed.protection for each in updated}
         if inputs == self._judged:
@@ -46,13 +49,13 @@ class ProtectionReport:
         judged = {each.service.name for each in followers}
 
         def has_news(tx: Tx) -> bool:
-            entries = _judge(tx, updated, services)
+            entries = _assess_protection(tx, updated, services)
             return _is_first_message_due(tx, entries) or any(_differences(tx, entries, judged, services))
 
         def write(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)
             tx.leases.check(fence)
-            _report(tx, _judge(tx, updated, services), judged, services)
+            _report(tx, _assess_protection(tx, updated, services), judged, services)
 
         if self._store.read(has_news):
             self._store.transact("protection", write)
@@ -64,7 +67,7 @@ def _is_updated(follower: Follower) -> bool:
     return is_deployed and follower.observed.protection is not None
 
 
-def _judge(tx: Tx, followers: Sequence[Follower], services: Mapping[str, Service]) -> list[_Service]:
+def _assess_protection(tx: Tx, followers: Sequence[Follower], services: Mapping[str, Service]) -> list[_Service]:
     histories = tx.releases.these([each.service.name for each in followers]) if followers else {}
     found = []
     for follower in followers:
@@ -86,7 +89,9 @@ def _differences(
     stored = {each.name: each for each in tx.concerns.open(Topic.UNPROTECTED)}
     asking = {each.service: each for each in entries if each.unanswered}
     changed = [
-        each for name, each in asking.items() if name not in stored or stored[name].reason != _concern(each).reason
+        each
+        for name, each in asking.items()
+        if name not in stored or stored[name].reason != _unprotected_concern(each).reason
     ]
     is_over = (name for name in stored if name in judged or name not in services or services[name].follow is None)
     return changed, [name for name in is_over if name not in asking]
@@ -95,23 +100,26 @@ def _differences(
 def _report(tx: Tx, entries: Sequence[_Service], judged: set[str], services: Mapping[str, Service]) -> None:
     """Bring the concerns up to date. Send the message the first time, and again for each new place."""
     changed, ended = _differences(tx, entries, judged, services)
-    if _is_first_message_due(tx, entries) or any(_is_unheard_of(tx, each) for each in changed):
+    if _is_first_message_due(tx, entries) or any(_has_unannounced_place(tx, each) for each in changed):
         tx.facts.put(ANNOUNCED_AT, tx.now())
-        tx.journal.notify(_message(entries))
+        tx.journal.notify(_summary_notice(entries))
     for entry in changed:
-        concerns.report(tx, _concern(entry))
+        concerns.report(tx, _unprotected_concern(entry))
     for name in ended:
         concerns.close(tx, Topic.UNPROTECTED, name)
 
 
-def _is_unheard_of(tx: Tx, entry: _Service) -> bool:
-    """A place that an update has found is named by that update's approval."""
+def _has_unannounced_place(tx: Tx, entry: _Service) -> bool:
+    """Whether the service has an unanswered place that nobody was notified of.
+
+    A place that an update has found does not count, because that update's approval names it.
+    """
     before = tx.concerns.get(Topic.UNPROTECTED, entry.service)
     known = () if before is None else before.facts.get("places", ())
     return any(not each.found and each.name not in known for each in entry.unanswered)
 
 
-def _concern(entry: _Service) -> Concern:
+def _unprotected_concern(entry: _Service) -> Concern:
     return Concern(
         topic=Topic.UNPROTECTED,
         name=entry.service,
@@ -124,7 +132,7 @@ def _concern(entry: _Service) -> Concern:
     )
 
 
-def _message(entries: Sequence[_Service]) -> Notice:
+def _summary_notice(entries: Sequence[_Service]) -> Notice:
     asking = [each for each in entries if each.unanswered]
     with_gaps = [each for each in entries if each.record.gaps]
     count = len(entries) - len(with_gaps)

@@ -27,7 +27,7 @@ OBSERVED_WITHIN: Micros = 120 * SECOND
 
 
 class _History:
-    """When one URL or dependant began and ceased to work."""
+    """The times at which one URL or dependant started and stopped working."""
 
     def __init__(self) -> None:
         self.changes = deque[tuple[Micros, bool]](maxlen=CHANGES_MAX)  # with whether it has worked since, oldest first

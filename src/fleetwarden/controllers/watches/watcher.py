@@ -102,9 +102,10 @@ class DeployWatches:
         probe_ports: Callable[[Service], bool] = lambda _: False,
         terms: WatchDefaults | None = None,
     ) -> None:
-        """`request` sends the HTTP requests of `watch.http`. `terms` are the defaults for every watch.
+        """Create the runner of deploy watches.
 
-        `probe_ports` has a service's ports probed, and returns whether its observations still lack the answer.
+        `request` sends the HTTP requests of `watch.http`. `terms` are the defaults for every watch. `probe_ports` has a
+        service's ports probed, and returns whether its observations still lack the result.
         """
         self._store = store
         self._configuration = configuration
@@ -136,7 +137,7 @@ class DeployWatches:
                 self._retry_later(item, "its worker stopped before finishing")
             live = [item for item in items if item not in exhausted]
             rollbacks = [item for item in live if "release" in item.payload]
-            queued = self._batch([item for item in live if item not in rollbacks], fence)
+            queued = self._step_batch([item for item in live if item not in rollbacks], fence)
             for item in rollbacks:
                 self._follow(item, fence)
             done += len(items)
@@ -156,8 +157,11 @@ class DeployWatches:
         self._baselines.record(self._values([service for service, _ in blocks], now))
         self._surroundings.sample(fleet, now)
 
-    def _batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> int:
-        """Step these watches, and return how many rollbacks that has queued. If the batch fails, step each alone."""
+    def _step_batch(self, items: Sequence[WorkItem], fence: LeaseFence) -> int:
+        """Step these watches, and return how many rollbacks were queued.
+
+        If the batch fails, each watch is stepped separately.
+        """
         if not items:
             return 0
         try:
@@ -167,7 +171,7 @@ class DeployWatches:
         except Exception as error:  # one failing item must not block the others
             if len(items) > 1:
                 log.warning("watch batch failed; processing each watch separately", error=str(error))
-                return sum(self._batch([item], fence) for item in items)
+                return sum(self._step_batch([item], fence) for item in items)
             if not isinstance(error, FleetError):
                 log.exception("watch step failed", work=items[0].seq)
             self._retry_later(items[0], str(error) or type(error).__name__)
@@ -322,16 +326,16 @@ class _Batch:
     def run(self, items: Sequence[WorkItem], watches: Mapping[int, DeployWatch], answered: Collection[str]) -> None:
         """Step each item's watch.
 
-        `answered` names the services whose observation has the last word of the port probe.
+        `answered` names the services whose observation includes the final result of the port probe.
         """
         for item in items:
             watch = watches.get(number_in(item, "watch") or 0)
             if watch is None:
-                self._done(item, "unobserved", "its watch record is missing")
+                self._complete_item(item, "unobserved", "its watch record is missing")
             elif watch.status is WatchStatus.FAILED and watch.follow_up == PENDING:
                 self._follow_up(item, watch)
             elif watch.status is not WatchStatus.RUNNING:
-                self._done(item, watch.status.value, watch.reason)
+                self._complete_item(item, watch.status.value, watch.reason)
             elif (ended := self._step_watch(item, watch, is_answered=watch.service in answered)) is not None:
                 self._follow_up(item, ended)
         for (usable, healthy), seqs in self._same.items():
@@ -347,7 +351,7 @@ class _Batch:
             return
         queue_rollback(self._tx, watch.service, release)
         self.rollbacks_queued += 1
-        self._done(item, watch.status.value, watch.reason)
+        self._complete_item(item, watch.status.value, watch.reason)
 
     def _step_watch(self, item: WorkItem, watch: DeployWatch, *, is_answered: bool) -> DeployWatch | None:
         """Probe a running watch, and end it or schedule its next step. Return the watch if it needs a follow-up."""
@@ -360,10 +364,10 @@ class _Batch:
             watch = self._begun(watch, service, has_checks=bool(checks))
         if first and self._now < watch.deadline:
             self._tx.watches.change(watch)
-            self._later(item, watch)
+            self._schedule_next_step(item, watch)
             return None
         watch, outage = self._with_dependencies(watch, service)
-        watch, probe, findings = self._probed(watch, service, checks, outage)
+        watch, probe, findings = self._take_probe(watch, service, checks, outage)
         interrupted = self._caused_by_next_action(watch, probe)
         if interrupted:
             findings = watch.findings
@@ -383,13 +387,13 @@ class _Batch:
             ended = end_watch(self._tx, after, self._explained(after, ends, service))
             if ended.follow_up == PENDING:
                 return ended
-            self._done(item, ended.status.value, ended.reason)
+            self._complete_item(item, ended.status.value, ended.reason)
             return None
         if first or changed or outage or (after.findings, after.deadline) != (watch.findings, watch.deadline):
             self._tx.watches.change(after)
         else:  # only its counters move, which one statement does for the whole batch
             self._same[probe.sight.usable, probe.sight is ProbeResult.HEALTHY].append(watch.seq)
-        self._later(item, after)
+        self._schedule_next_step(item, after)
         return None
 
     def _objection(self, watch: DeployWatch) -> WatchVerdict | None:
@@ -410,7 +414,7 @@ class _Batch:
             self._baselines.pin(watch, before_release)
         return begun
 
-    def _probed(
+    def _take_probe(
         self, watch: DeployWatch, service: Service | None, checks: Sequence[SignalCheck], outage: str
     ) -> tuple[DeployWatch, Probe, Findings]:
         """Make this step's probe, with crashes and signal checks applied, and return the watch, probe and findings.
@@ -540,12 +544,12 @@ class _Batch:
         is_repair = request.kind == Kind.RESTART and not (request.is_manual or request.is_remedy)
         return record.state is OutboxState.RUNNING and not is_repair
 
-    def _later(self, item: WorkItem, watch: DeployWatch) -> None:
+    def _schedule_next_step(self, item: WorkItem, watch: DeployWatch) -> None:
         """Schedule the watch's next step after one poll interval, or at its deadline if that comes first."""
         due = min(self._now + watch.poll, max(watch.deadline, self._now))
         self._next[due][item.seq] = item.token
 
-    def _done(self, item: WorkItem, status: str, note: str) -> None:
+    def _complete_item(self, item: WorkItem, status: str, note: str) -> None:
         """Complete the work item of a watch that takes no further step."""
         self._tx.work.complete(item.seq, item.token, {"status": status, "note": note, "service": item.target})
 

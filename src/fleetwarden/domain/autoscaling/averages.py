@@ -44,7 +44,7 @@ def reporting(sample: Sample, definition: Definition | None, seen: ObservedServi
 
 
 def corrected(mean: float, target: float, reported: int, seen: ObservedService, lower_edge: float) -> float:
-    """The average over the whole count, given that of `reported` replicas. It stays on its side of the target.
+    """Extend the average of `reported` replicas to the whole count, without crossing the target.
 
     Below the tolerance `lower_edge`, only replicas that wait for capacity count as 0: they are removed first.
     """
@@ -59,7 +59,7 @@ def corrected(mean: float, target: float, reported: int, seen: ObservedService, 
 
 
 def with_silent(sample: Sample, target: float, ready: int) -> float:
-    """A low average over all ready replicas, taking those without a sample as fully loaded."""
+    """Extend a low average to all ready replicas, counting replicas without a sample as fully loaded."""
     loaded = max(100.0, target) if sample.signal.endswith(("_utilization", REPLICA_CPU)) else target
     return min(target, (sample.value * sample.series + loaded * (ready - sample.series)) / ready)
 

@@ -22,12 +22,12 @@ def read_behavior(node: Node) -> Behavior:
     keys = read_mapping(node, "behavior", ("scaleUp", "scaleDown"))
     up, down = HPA_BEHAVIOR.up, HPA_BEHAVIOR.down
     return Behavior(
-        up=_rules(keys["scaleUp"], "behavior.scaleUp", up) if "scaleUp" in keys else up,
-        down=_rules(keys["scaleDown"], "behavior.scaleDown", down) if "scaleDown" in keys else down,
+        up=_read_rules(keys["scaleUp"], "behavior.scaleUp", up) if "scaleUp" in keys else up,
+        down=_read_rules(keys["scaleDown"], "behavior.scaleDown", down) if "scaleDown" in keys else down,
     )
 
 
-def _rules(node: Node, field: str, default: Rules) -> Rules:
+def _read_rules(node: Node, field: str, default: Rules) -> Rules:
     keys = read_mapping(node, field, _RULES)
     select, window, tolerance = default.select, default.window_s, default.tolerance
     if "selectPolicy" in keys:
@@ -43,13 +43,13 @@ def _rules(node: Node, field: str, default: Rules) -> Rules:
             raise PartProblem(select_node, f"{field}.stabilizationWindowSeconds", problem)
         window = int(select_node.value)
     if "tolerance" in keys:
-        tolerance = _tolerance(keys["tolerance"], f"{field}.tolerance")
+        tolerance = _read_tolerance(keys["tolerance"], f"{field}.tolerance")
     policies = _policies(keys["policies"], f"{field}.policies") if "policies" in keys else default.policies
     return Rules(policies=policies, select=select, window_s=window, tolerance=tolerance)
 
 
-def _tolerance(node: Node, field: str) -> float:
-    """A number, or a quantity as Kubernetes prints it: 0.05 comes back from a cluster as 50m."""
+def _read_tolerance(node: Node, field: str) -> float:
+    """Parse a tolerance: a number, or a Kubernetes quantity (a cluster prints 0.05 as 50m)."""
     if isinstance(node.value, str):
         with suppress(ValueError):
             node = Node(float(parse_quantity(node.value)), node.file, node.line, text=node.text)
@@ -61,10 +61,10 @@ def _tolerance(node: Node, field: str) -> float:
 def _policies(node: Node, field: str) -> tuple[RatePolicy, ...]:
     if not node.is_list or not 1 <= len(node.items()) <= POLICIES_MAX:
         raise PartProblem(node, field, f"{quoted(node)}: expected a list of 1 to {POLICIES_MAX} policies")
-    return tuple(_policy(item, f"{field}[{place}]") for place, item in enumerate(node.items()))
+    return tuple(_read_rate_policy(item, f"{field}[{place}]") for place, item in enumerate(node.items()))
 
 
-def _policy(node: Node, field: str) -> RatePolicy:
+def _read_rate_policy(node: Node, field: str) -> RatePolicy:
     keys = read_mapping(node, field, ("type", "value", "periodSeconds"), ("type", "value", "periodSeconds"))
     if keys["type"].value not in list(PolicyType):
         raise PartProblem(keys["type"], f"{field}.type", f"{quoted(keys['type'])} is not one of Pods, Percent")

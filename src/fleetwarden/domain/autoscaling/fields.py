@@ -45,7 +45,7 @@ def read_mapping(node: Node, field: str, known: tuple[str, ...], needed: tuple[s
 
 
 def read_step(field: str, node: Node) -> Step:
-    """`3`, or `"25%"`; checked already."""
+    """Convert an already validated step, such as `3` or `"25%"`, to a Step."""
     if isinstance(node.value, str):
         return Step(amount=int(node.value[:-1]), percent=True)
     assert type(node.value) is int, field
@@ -74,7 +74,10 @@ def read_signals(
 
 
 def read_schedules(node: Node, *, low: int, high: int) -> tuple[Schedule, ...]:
-    """`[{window: "08:00-18:00", min: 4}]`: floors by the time of day, windows as in a policy file."""
+    """Parse `schedules`, the minimum counts by time of day: `[{window: "08:00-18:00", min: 4}]`.
+
+    Windows are written as in a policy file.
+    """
     items = node.items()
     if not 1 <= len(items) <= SCHEDULES_MAX:
         raise PartProblem(node, "schedules", f"{len(items)} schedules, expected 1 to {SCHEDULES_MAX}")
@@ -112,7 +115,7 @@ def read_cost(node: Node) -> CostCeiling:
     keys = read_mapping(
         node, "cost", ("per_replica_hour", "ceiling_per_hour"), ("per_replica_hour", "ceiling_per_hour")
     )
-    price, ceiling = (_money(keys[name], f"cost.{name}") for name in ("per_replica_hour", "ceiling_per_hour"))
+    price, ceiling = (_read_money(keys[name], f"cost.{name}") for name in ("per_replica_hour", "ceiling_per_hour"))
     if price <= 0:
         raise PartProblem(
             keys["per_replica_hour"], "cost.per_replica_hour", "must be above 0; omit cost if there is none"
@@ -120,7 +123,7 @@ def read_cost(node: Node) -> CostCeiling:
     return CostCeiling(per_replica_hour=price, ceiling_per_hour=ceiling)
 
 
-def _money(node: Node, field: str) -> Decimal:
+def _read_money(node: Node, field: str) -> Decimal:
     text = node.text if type(node.value) in (int, float) else node.value
     if not isinstance(text, str) or not _MONEY.fullmatch(text):
         raise PartProblem(

@@ -18,7 +18,7 @@ def growth_time_s(block: ScalingBlock, tick_s: float) -> float | None:
         return max(block.window_s, samples_s - tick_s) + (steps - 1) * max(pause_s, samples_s)
     if block.behavior.up.select is Select.DISABLED:
         return None
-    return block.behavior.up.window_s + _by_rates(
+    return block.behavior.up.window_s + _rate_limited_growth_s(
         block.min, block.max, block.behavior, pause_s if block.cooldown_up_s else 0.0
     )
 
@@ -32,8 +32,11 @@ def _steps(count: int, high: int, step: Step) -> int:
 
 
 @lru_cache(maxsize=256)
-def _by_rates(count: int, high: int, behavior: Behavior, pause_s: float) -> float:
-    """The autoscaler ticks as soon as a policy's period ends, so only a cooldown depends on its interval."""
+def _rate_limited_growth_s(count: int, high: int, behavior: Behavior, pause_s: float) -> float:
+    """Return the seconds needed to grow from `count` to `high` under the rate limits of `behavior`.
+
+    The autoscaler ticks as soon as a policy's period ends, so only a cooldown depends on its interval.
+    """
     longest_s = max(policy.period_s for policy in behavior.up.policies)
     elapsed_s, changes = 0.0, list[tuple[float, int]]()
     while (allowed := limited(behavior, count, high, changes)) < high:

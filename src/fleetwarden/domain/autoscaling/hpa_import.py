@@ -34,7 +34,7 @@ _RULES = ("stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance")
 
 
 class ImportedHpa(Record):
-    """`service` is the name of the scaled workload."""
+    """The `scaling:` block, signals and notes converted from the autoscaler of the workload `service`."""
 
     service: str
     scaling: Mapping[str, JsonValue]
@@ -71,12 +71,12 @@ def import_hpa(node: Node, taken: Collection[str] = ()) -> ImportedHpa:
     required = ("scaleTargetRef", "triggers" if keda else "maxReplicas")
     if not (spec := result.fields("spec", top["spec"], required, KEDA_FIELDS if keda else optional)):
         result.raise_if_any(failure)
-    _target(result, spec["scaleTargetRef"], _at(node, "metadata", "namespace"))
+    _convert_target_ref(result, spec["scaleTargetRef"], _at(node, "metadata", "namespace"))
     behavior = convert_scaled_object(result, spec) if keda else _convert_hpa(result, spec, version)
     targets = [{"signal": signal.name, "target": signal.target} for signal in result.signals]
     result.scaling |= targets[0] if len(targets) == 1 else {"signals": targets}
-    result.scaling |= {"cooldown_s": 0, "behavior": {} if behavior is None else _behavior(result, behavior)}
-    _annotations(result, _at(node, "metadata", "annotations"), version)
+    result.scaling |= {"cooldown_s": 0, "behavior": {} if behavior is None else _convert_behavior(result, behavior)}
+    _convert_annotations(result, _at(node, "metadata", "annotations"), version)
     result.raise_if_any(failure)
     block = read_block(located(result.scaling, node.file), external_scaling=True)
     if isinstance(block, ScalingError):
@@ -93,7 +93,7 @@ def import_hpa(node: Node, taken: Collection[str] = ()) -> ImportedHpa:
     )
 
 
-def _target(result: Conversion, node: Node, namespace: Node | None) -> None:
+def _convert_target_ref(result: Conversion, node: Node, namespace: Node | None) -> None:
     keys = result.fields("spec.scaleTargetRef", node, ("name",), ("apiVersion", "kind", "envSourceContainerName"))
     if not keys:
         return
@@ -135,7 +135,7 @@ def _from_beta1(node: Node) -> Node:
     return located(metric, node.file, node.line)
 
 
-def _annotations(result: Conversion, node: Node | None, version: str) -> None:
+def _convert_annotations(result: Conversion, node: Node | None, version: str) -> None:
     for key, value in node.pairs() if node is not None and node.mapping else ():
         if key.text in _V1_ANNOTATIONS and version == "autoscaling/v1":
             remedy = "import the output of kubectl get hpa.v2.autoscaling NAME -o yaml"
@@ -150,7 +150,7 @@ def _annotations(result: Conversion, node: Node | None, version: str) -> None:
             result.notes.append(f"{key.text} became paused: true, which keeps the current count")
 
 
-def _behavior(result: Conversion, node: Node) -> dict[str, JsonValue]:
+def _convert_behavior(result: Conversion, node: Node) -> dict[str, JsonValue]:
     behavior: dict[str, JsonValue] = {}
     for direction, rules in result.fields("behavior", node, (), ("scaleUp", "scaleDown")).items():
         behavior[direction] = {

@@ -43,7 +43,7 @@ def convert_scaled_object(result: Conversion, spec: Mapping[str, Node]) -> Node 
         result.scaling[key] = spec[f"{key}ReplicaCount"].plain() if f"{key}ReplicaCount" in spec else default
     _note_unconverted(result, "spec", spec)
     for label, trigger in result.items("spec.triggers", spec["triggers"]):
-        _trigger(result, label, trigger)
+        _convert_trigger(result, label, trigger)
     if "schedules" in result.scaling and not result.signals:
         add_resource(result, "", located("memory", ""), "AverageValue", located(_UNREACHABLE, ""))
         result.notes.append("a scaling block needs a signal: its target is out of reach, so only the schedules count")
@@ -62,7 +62,7 @@ def convert_scaled_object(result: Conversion, spec: Mapping[str, Node]) -> Node 
     if "advanced" not in spec:
         return None
     config = "horizontalPodAutoscalerConfig"
-    advanced = _fields(result, "spec.advanced", spec["advanced"], (), (config, "scalingModifiers"))
+    advanced = _read_keda_fields(result, "spec.advanced", spec["advanced"], (), (config, "scalingModifiers"))
     if "scalingModifiers" in advanced and advanced["scalingModifiers"].value:
         reason = "scalingModifiers cannot be converted; write the formula as one prometheus trigger"
         result.problem(advanced["scalingModifiers"], reason)
@@ -107,7 +107,7 @@ def _note_unconverted(result: Conversion, label: str, keys: Iterable[str]) -> No
     result.notes += [f"{label}.{key} is not converted: {_NOT_CONVERTED[key]}" for key in keys if key in _NOT_CONVERTED]
 
 
-def _fields(
+def _read_keda_fields(
     result: Conversion, label: str, node: Node, required: Iterable[str], optional: Iterable[str]
 ) -> dict[str, Node]:
     keys = result.fields(label, node, required, (*optional, *_NOT_CONVERTED))
@@ -115,16 +115,16 @@ def _fields(
     return keys
 
 
-def _trigger(result: Conversion, label: str, node: Node) -> None:
-    if not (trigger := _fields(result, label, node, ("type", "metadata"), ("name", "metricType"))):
+def _convert_trigger(result: Conversion, label: str, node: Node) -> None:
+    if not (trigger := _read_keda_fields(result, label, node, ("type", "metadata"), ("name", "metricType"))):
         return
     kind = trigger["type"]
     if kind.text == "prometheus":
-        _prometheus(result, f"{label}.metadata", trigger)
+        _convert_prometheus_trigger(result, f"{label}.metadata", trigger)
     elif kind.text == "cron":
-        _cron(result, f"{label}.metadata", trigger["metadata"])
+        _convert_cron_trigger(result, f"{label}.metadata", trigger["metadata"])
     elif kind.text in QUEUE_TRIGGERS:
-        _queue(result, f"{label}.metadata", trigger, QUEUE_TRIGGERS[kind.text])
+        _convert_queue_trigger(result, f"{label}.metadata", trigger, QUEUE_TRIGGERS[kind.text])
     elif kind.text not in ("cpu", "memory"):
         known = ", ".join(("prometheus", *QUEUE_TRIGGERS, "cpu", "memory"))
         remedy = f"expected {known} or cron. Remove the trigger, and add its metric as a signal"
@@ -149,10 +149,10 @@ def _as_total(result: Conversion, label: str, trigger: Mapping[str, Node], thres
         result.notes.append("a service has one activation threshold: the lowest is used")
 
 
-def _queue(result: Conversion, label: str, trigger: Mapping[str, Node], kind: TriggerType) -> None:
+def _convert_queue_trigger(result: Conversion, label: str, trigger: Mapping[str, Node], kind: TriggerType) -> None:
     optional = (*kind.optional, *kind.targets, kind.activation, "metricName")
     required = (*kind.required, *(kind.targets if kind.target is None else ()))
-    if not (keys := _fields(result, label, trigger["metadata"], required, optional)):
+    if not (keys := _read_keda_fields(result, label, trigger["metadata"], required, optional)):
         return
     try:
         queue = kind.convert({key: node.text for key, node in keys.items() if node.text or key in required})
@@ -181,9 +181,9 @@ def _queue(result: Conversion, label: str, trigger: Mapping[str, Node], kind: Tr
     )
 
 
-def _prometheus(result: Conversion, label: str, trigger: Mapping[str, Node]) -> None:
+def _convert_prometheus_trigger(result: Conversion, label: str, trigger: Mapping[str, Node]) -> None:
     required, optional = ("serverAddress", "query", "threshold"), ("metricName", "activationThreshold")
-    if not (keys := _fields(result, label, trigger["metadata"], required, optional)):
+    if not (keys := _read_keda_fields(result, label, trigger["metadata"], required, optional)):
         return
     _as_total(result, label, trigger, keys.get("activationThreshold"))
     query = keys["query"].text.strip()
@@ -206,11 +206,11 @@ def _prometheus(result: Conversion, label: str, trigger: Mapping[str, Node]) -> 
     )
 
 
-def _cron(result: Conversion, label: str, node: Node) -> None:
+def _convert_cron_trigger(result: Conversion, label: str, node: Node) -> None:
     if not (keys := result.fields(label, node, ("timezone", "start", "end", "desiredReplicas"))):
         return
     try:
-        (start, days), (end, end_days) = _weekly(keys["start"].text), _weekly(keys["end"].text)
+        (start, days), (end, end_days) = _parse_weekly_cron(keys["start"].text), _parse_weekly_cron(keys["end"].text)
         if not {(day + (end <= start)) % 7 for day in days} <= end_days:
             raise ValueError("it lasts longer than a day")
     except ValueError as error:
@@ -223,7 +223,7 @@ def _cron(result: Conversion, label: str, node: Node) -> None:
     result.scaling.setdefault("schedules", []).append(schedule)
 
 
-def _weekly(expression: str) -> tuple[str, set[int]]:
+def _parse_weekly_cron(expression: str) -> tuple[str, set[int]]:
     """The time of day and the weekdays (0 is Sunday) of a cron expression.  Raises ValueError."""
     problem = ValueError(f"{expression[:60]!r} is not of the form MINUTE HOUR * * WEEKDAYS")
     if (match := _CRON.fullmatch(expression.strip().lower())) is None:

@@ -61,7 +61,7 @@ class Conversion(Findings):
         self.notes: list[str] = []
 
     def fields(self, label: str, node: Node, required: Iterable[str], optional: Iterable[str] = ()) -> dict[str, Node]:
-        """The non-null entries of a mapping; empty after reporting that a required one is missing."""
+        """Return a mapping's non-null entries, or {} after reporting a missing required key."""
         if not node.mapping:
             self.problem(node, f"{label} must be a mapping, not {node.shape}")
             return {}
@@ -87,7 +87,7 @@ class Conversion(Findings):
         return int(value) if value == value.to_integral_value() else float(value)
 
     def signal_name(self, metric: str) -> str:
-        """A valid, unused signal name."""
+        """Derive a valid, unused signal name from a metric's name."""
         base = re.sub(r"[^A-Za-z0-9_.:-]", "_", metric)[:120]
         base = base if base[:1].isalnum() else f"m{base}"
         taken = {*self._taken, *(signal.name for signal in self.signals)}
@@ -97,7 +97,10 @@ class Conversion(Findings):
         return name
 
     def pushed_kind(self, node: Node, preferred: SignalKind) -> SignalKind:
-        """Pushed samples are matched by kind, so each pushed signal of a service needs its own."""
+        """Choose a kind that no other pushed signal of the service has: `preferred`, if it is free.
+
+        Pushed samples are matched by kind, so each pushed signal needs its own.
+        """
         used = {signal.kind for signal in self.signals if signal.source == PUSHED}
         free = [kind for kind in (preferred, SignalKind.QUEUE, *reversed(SignalKind)) if kind not in used]
         if not free:
@@ -133,7 +136,10 @@ def add_metric(result: Conversion, label: str, node: Node) -> None:
 def add_resource(
     result: Conversion, label: str, resource: Node, target_type: str, value: Node, container: Node | None = None
 ) -> None:
-    """Whole pods are measured by built-in signals; a single container needs a signal of the user's."""
+    """Convert a CPU or memory metric to a signal, and add it to `result`.
+
+    Whole pods are measured by built-in signals; a single container needs a signal that the user pushes.
+    """
     if resource.text not in _RESOURCES:
         result.problem(resource, f"{label}.name: {quoted(resource)} is not supported; expected cpu or memory")
         return

@@ -17,7 +17,10 @@ Metadata = Mapping[str, str]
 
 @dataclass(slots=True)
 class QueueTrigger:
-    """`source` and `lookup` are keys for `signals.yml`. `secret` says that the source needs a password or token."""
+    """A converted queue trigger: the `source` and `lookup` keys for `signals.yml`.
+
+    `secret` says that the source needs a password or token.
+    """
 
     name: str
     source: dict[str, JsonValue]
@@ -36,7 +39,10 @@ class QueueTrigger:
 
 @dataclass(frozen=True, slots=True)
 class TriggerType:
-    """`convert` raises ValueError. `targets` are the keys that can give the target, and `target` is KEDA's default."""
+    """A type of KEDA queue trigger: its metadata keys and its converter.
+
+    `convert` raises ValueError. `targets` are the keys that can give the target, and `target` is KEDA's default.
+    """
 
     convert: Callable[[Metadata], QueueTrigger]
     required: tuple[str, ...]
@@ -63,8 +69,8 @@ def _address(metadata: Metadata) -> str:
     return metadata.get("address", f"{metadata.get('host', PLACEHOLDER)}{port}")
 
 
-def _split(url: str, key: str) -> tuple[SplitResult, str]:
-    """The URL and its address without credentials."""
+def _split_url(url: str, key: str) -> tuple[SplitResult, str]:
+    """Return the parsed URL, and its address without credentials."""
     try:
         parts = urlsplit(url)
         if parts.scheme and parts.hostname and parts.port != 0:
@@ -74,7 +80,7 @@ def _split(url: str, key: str) -> tuple[SplitResult, str]:
     raise ValueError(f"{key} is not a valid URL")
 
 
-def _redis(metadata: Metadata) -> QueueTrigger:
+def _convert_redis(metadata: Metadata) -> QueueTrigger:
     scheme = "rediss" if _on(metadata, "enableTLS") else "redis"
     url = f"{scheme}://{_user(metadata.get('username'))}{_address(metadata)}/{metadata.get('databaseIndex', 0)}"
     name = metadata.get("listName") or metadata.get("stream", "")
@@ -92,11 +98,11 @@ def _redis(metadata: Metadata) -> QueueTrigger:
     return trigger
 
 
-def _rabbitmq(metadata: Metadata) -> QueueTrigger:
+def _convert_rabbitmq(metadata: Metadata) -> QueueTrigger:
     if metadata.get("mode", "QueueLength") != "QueueLength" or _on(metadata, "useRegex"):
         raise ValueError("only mode QueueLength without useRegex is converted; list the queues in signals.yml")
     unknown = f"{'amqp' if metadata.get('protocol') == 'amqp' else 'http'}://{PLACEHOLDER}"
-    url, address = _split(metadata.get("host", unknown), "host")
+    url, address = _split_url(metadata.get("host", unknown), "host")
     user, queue = metadata.get("username") or unquote(url.username or ""), metadata["queueName"]
     trigger = QueueTrigger(queue, {}, {"queue": queue}, secret=bool(url.password) or _has_password(metadata))
     if url.scheme.startswith("amqp"):
@@ -114,7 +120,7 @@ def _rabbitmq(metadata: Metadata) -> QueueTrigger:
     return trigger
 
 
-def _postgresql(metadata: Metadata) -> QueueTrigger:
+def _convert_postgresql(metadata: Metadata) -> QueueTrigger:
     database = quote(metadata.get("dbName", ""), safe="")
     url = f"postgresql://{_user(metadata.get('userName'))}{_address(metadata)}/{database}"
     trigger = QueueTrigger("rows", {"url": url}, {"query": metadata["query"].strip()})
@@ -124,13 +130,13 @@ def _postgresql(metadata: Metadata) -> QueueTrigger:
     return trigger
 
 
-def _metrics_api(metadata: Metadata) -> QueueTrigger:
+def _convert_metrics_api(metadata: Metadata) -> QueueTrigger:
     location = metadata["valueLocation"]
     if metadata.get("format", "json") != "json" or re.search(r"[()*?|@{\[]|#.", location):
         raise ValueError("only JSON with a plain valueLocation, such as queues.0.size, is converted")
     if _on(metadata, "aggregateFromKubeServiceEndpoints"):
         raise ValueError("a source reads one URL; to aggregate over pods, use a prometheus trigger")
-    url, address = _split(metadata["url"], "url")
+    url, address = _split_url(metadata["url"], "url")
     path = f"{url.path or '/'}?{url.query}".removesuffix("?")
     source: dict[str, JsonValue] = {"type": "json", "url": f"{url.scheme}://{address}"}
     source |= {"basic": {"username": unquote(url.username)}} if url.username else {}
@@ -143,9 +149,9 @@ _REDIS: Final = (*_LOGIN, *_HOST, "address", "addressFromEnv", "databaseIndex", 
 _RABBITMQ: Final = ("host", "hostFromEnv", "protocol", "mode", "vhostName", "excludeUnacknowledged", "useRegex")
 _POSTGRESQL: Final = (*_HOST, "userName", "dbName", "password", "passwordFromEnv", "connectionFromEnv", "sslmode")
 QUEUE_TRIGGERS: Final[Mapping[str, TriggerType]] = {
-    "redis": TriggerType(_redis, ("listName",), _REDIS, ("listLength",), "activationListLength", 5),
+    "redis": TriggerType(_convert_redis, ("listName",), _REDIS, ("listLength",), "activationListLength", 5),
     "redis-streams": TriggerType(
-        _redis,
+        _convert_redis,
         ("stream",),
         (*_REDIS, "consumerGroup"),
         ("lagCount", "pendingEntriesCount", "streamLength"),
@@ -153,7 +159,7 @@ QUEUE_TRIGGERS: Final[Mapping[str, TriggerType]] = {
         5,
     ),
     "rabbitmq": TriggerType(
-        _rabbitmq,
+        _convert_rabbitmq,
         ("queueName",),
         (*_RABBITMQ, *_LOGIN, "operation", "pageSize"),
         ("value", "queueLength"),
@@ -161,10 +167,10 @@ QUEUE_TRIGGERS: Final[Mapping[str, TriggerType]] = {
         20,
     ),
     "postgresql": TriggerType(
-        _postgresql, ("query",), _POSTGRESQL, ("targetQueryValue",), "activationTargetQueryValue"
+        _convert_postgresql, ("query",), _POSTGRESQL, ("targetQueryValue",), "activationTargetQueryValue"
     ),
     "metrics-api": TriggerType(
-        _metrics_api,
+        _convert_metrics_api,
         ("url", "valueLocation"),
         ("format", "aggregateFromKubeServiceEndpoints", "aggregationType"),
         ("targetValue",),

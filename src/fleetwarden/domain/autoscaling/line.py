@@ -24,9 +24,12 @@ _BOUNDS: Final = re.compile(r"([0-9]{1,9})-([0-9]{1,9})")
 
 
 def read_line(node: Node, *, most: int = REPLICAS_MAX) -> ScalingBlock | ScalingError:
-    """`most` is how many replicas the service's substrate can have."""
+    """Parse an `autoscale` line into a scaling block, or return the error.
+
+    `most` is how many replicas the service's substrate can have.
+    """
     try:
-        keys = _expanded(node)
+        keys = _expand_to_block_keys(node)
     except ValueError as error:
         return ScalingError(field=KEY, reason=str(error), line=node.line, file=node.file)
     block = read_block(located(keys, node.file, node.line), external_scaling=False, most=most)
@@ -36,12 +39,12 @@ def read_line(node: Node, *, most: int = REPLICAS_MAX) -> ScalingBlock | Scaling
     return replace(block, written_as=" ".join(node.value.split()))
 
 
-def _expanded(node: Node) -> dict[str, JsonValue]:
+def _expand_to_block_keys(node: Node) -> dict[str, JsonValue]:
     words = node.value.replace(",", " ").split() if isinstance(node.value, str) else []
     if len(words) < 2 or (bounds := _BOUNDS.fullmatch(words[0])) is None:
         raise ValueError(f"{quoted(node)} is invalid; {_EXPECTED}")
     low, high = map(int, bounds.groups())
-    signals = list(map(_signal, words[1:]))
+    signals = list(map(_parse_signal_target, words[1:]))
     at_once = {"type": "Pods", "value": max(1, high), "periodSeconds": 1}
     return {
         "min": low,
@@ -53,7 +56,7 @@ def _expanded(node: Node) -> dict[str, JsonValue]:
     }
 
 
-def _signal(word: str) -> dict[str, JsonValue]:
+def _parse_signal_target(word: str) -> dict[str, JsonValue]:
     name, _, written = word.partition("=")
     name = REPLICA_CPU if name == "cpu" else name
     built_in = MEASURED.get(name)

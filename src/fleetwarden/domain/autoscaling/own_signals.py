@@ -12,7 +12,10 @@ from fleetwarden.domain.signals.scrapes import metric_of, scraped
 
 
 def with_line_signals(document: SignalsDocument, services: Iterable[Service]) -> SignalsDocument:
-    """Define each signal of an `autoscale` line that has no definition, as the replicas' metric of that name."""
+    """Add a definition for each undefined signal of an `autoscale` line.
+
+    The signal is scraped from the replicas' metric of that name.
+    """
     lines = (each.scaling for each in services if each.scaling is not None and each.scaling.written_as)
     names = {target.signal for block in lines for target in block.signals} - {*document.definitions, *MEASURED}
     own = {name: scraped(name, Scrape(choices=((metric,),))) for name in names if (metric := metric_of(name))}

@@ -52,7 +52,7 @@ _NOT_WITH_BEHAVIOR = (
 
 
 def controller_mode(text: str) -> str | None:
-    """The mode that `text` means, aliases included, or None if it means none."""
+    """Return the controller mode for this name or alias, or None if it is unknown."""
     return CONTROLLER_MODES.get(text)
 
 
@@ -196,7 +196,7 @@ def _switch(node: Node) -> str | None:
     return None if isinstance(node.value, bool) else f"{described(node)}, expected true or false"
 
 
-def _step(node: Node) -> str | None:
+def _step_problem(node: Node) -> str | None:
     if isinstance(node.value, str):
         return (
             None
@@ -212,8 +212,8 @@ _CHECKS: Final[Mapping[str, Callable[[Node], str | None]]] = {
     "signal": _signal,
     "target": _target,
     "signals": _list,
-    "scale_up_step": _step,
-    "scale_down_step": _step,
+    "scale_up_step": _step_problem,
+    "scale_down_step": _step_problem,
     "cooldown_s": _number(0, COOLDOWN_S_MAX),
     "cooldown_up_s": _number(0, COOLDOWN_S_MAX),
     "cooldown_down_s": _number(0, COOLDOWN_S_MAX),

@@ -35,7 +35,10 @@ def keeps_crashing(replica: ObservedInstance, now: Micros) -> bool:
 
 
 def allowance_s(block: RolloutBlock, *, has_volume: bool, needs_volume: bool, release: bool) -> float:
-    """Only a release can be migrating the data of a dependency."""
+    """Return the start allowance in seconds, or 0 if the replica has no data to migrate or recover.
+
+    A dependency's volume counts only during a release, since only a release can be migrating that data.
+    """
     holds_data = has_volume or (needs_volume and release) if block.reversible is None else not block.reversible
     return block.start_allowance_s if holds_data else 0.0
 
@@ -49,7 +52,10 @@ def may_hold_data(service: Service, observed: ObservedService, *, needs_volume: 
 def with_allowance(
     service: Service, observed: ObservedService, served: Collection[Revision], restarts: Collection[OutboxRecord]
 ) -> ObservedService:
-    """`served` has the revisions that have been ready, and `restarts` the service's latest ones."""
+    """Return the observation with the start allowance applied to its starting replicas.
+
+    `served` has the revisions that have been ready, and `restarts` the service's latest restarts.
+    """
 
     def judged(replica: ObservedInstance) -> ObservedInstance:
         if replica.starting_since is None or replica.check_unproven or replica.status is InstanceStatus.UNKNOWN:
@@ -64,7 +70,9 @@ def with_allowance(
         )
         if not seconds or (release and keeps_crashing(replica, observed.observed_at)):
             return replica
-        seconds = max(seconds, replica.start_period_s, min(2 * _exceeded_s(replica, restarts), ALLOWANCE_S_MAX))
+        seconds = max(
+            seconds, replica.start_period_s, min(2 * _previous_allowance_s(replica, restarts), ALLOWANCE_S_MAX)
+        )
         ends_at = replica.starting_since + int(seconds * SECOND)
         replica = replace(replica, allowance_s=seconds)
         if observed.observed_at < ends_at:
@@ -78,8 +86,8 @@ def with_allowance(
     return replace(observed, instances=instances, status=ServiceStatus.DOWN if down else ServiceStatus.DEGRADED)
 
 
-def _exceeded_s(replica: ObservedInstance, restarts: Iterable[OutboxRecord]) -> float:
-    """The allowance that its previous run used up, if a restart has ended that one."""
+def _previous_allowance_s(replica: ObservedInstance, restarts: Iterable[OutboxRecord]) -> float:
+    """Return the allowance that the replica's previous run used up before a restart ended it, or 0."""
     for record in restarts:
         if abs((record.finished_at or 0) - (replica.starting_since or 0)) < RESTARTED_WITHIN:
             before = (each for each in record.request.evidence.facts.get("instances", ()) if each["id"] == replica.id)

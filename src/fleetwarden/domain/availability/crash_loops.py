@@ -50,7 +50,11 @@ def crashes_often(crashes: int, crashed_after_s: float | None, age: Micros) -> b
 
 
 def is_crash_loop(earlier: Sequence[EndedRun], age: Micros) -> bool:
-    """`earlier` has the runs directly before this one, the latest first. A passed health check overrules the result."""
+    """Whether the replica's recent runs show a crash loop that its current run has not outlasted.
+
+    `earlier` has the runs directly before the current run, the latest first. A passed health check overrules the
+    result.
+    """
     last = earlier[:RUNS_JUDGED]
     repeated = len(last) == RUNS_JUDGED and last[0].crashed_early and all(run.is_short for run in last)
     return repeated and not outlasts(age, typical_s(last))

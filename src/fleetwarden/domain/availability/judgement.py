@@ -66,7 +66,7 @@ class Availability(StrEnum):
 
     @property
     def exemption(self) -> str:
-        """Why it need not serve, as words that follow its name, or ""."""
+        """The reason why the service need not serve, as words that follow its name, or ""."""
         return _EXEMPTIONS.get(self, "")
 
 
@@ -111,7 +111,10 @@ def is_healthy(seen: ObservedService) -> bool:
 
 
 def is_stopped_by_hand(service: Service, seen: ObservedService) -> bool:
-    """Where a count is declared, such a stop is drift."""
+    """Whether someone else stopped a service that has no declared count.
+
+    Where a count is declared, such a stop is drift.
+    """
     return seen.presence is Presence.STOPPED_BY_OTHER and service.count_as_found
 
 
@@ -121,7 +124,10 @@ def is_stop_tolerated(service: Service) -> bool:
 
 
 def _is_stopped(service: Service, seen: ObservedService) -> bool:
-    """A stop that is only tolerated as drift is over once a replica has been started again."""
+    """Whether the service is meant to be stopped.
+
+    A stop that is only tolerated as drift is over once a replica has been started again.
+    """
     ran = seen.existing or failed_replicas(seen) or _all(seen, Inactive.UNEXPLAINED_EXIT)
     return service.desired is DesiredState.STOPPED and not (is_stop_tolerated(service) and ran)
 
@@ -168,7 +174,7 @@ _NOTHING = ObservedService(name="", observed_at=0, source="", status=ServiceStat
 
 
 def judge(service: Service | None, observed: ObservedService | None, symptoms: Symptoms = NO_SYMPTOMS) -> Availability:
-    """Without the service, it is judged as if it should run."""
+    """Return the service's availability. If `service` is None, it is judged as if it should run."""
     availability = _of_replicas(service, observed)
     if symptoms.unanswered and availability.serves:
         return Availability.NOT_ANSWERING

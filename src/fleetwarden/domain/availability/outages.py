@@ -61,29 +61,36 @@ def is_overdue(shortage: Shortage, service: Service, observed: ObservedService |
 
 
 def recovery_time(observed: ObservedService | None) -> Micros:
-    """How long it may go on failing once its dependency is back.
+    """Return how long a service may go on failing once its dependency is back.
 
-    If it has been exiting, its platform may be in the longest backoff, and a run has to outlast the crashed ones.
+    If the service has been exiting, its platform may be in the longest backoff, and a run has to outlast the crashed
+    runs.
     """
     crashed = [each.crashed_after_s or 0 for each in (() if observed is None else observed.instances) if each.restarts]
     return RECONNECT + (BACKOFF_MAX + int(2 * min(max(crashed), CRASH_MAX_S) * SECOND) if crashed else 0)
 
 
 def restarted_at(service: Service, seen: Mapping[str, ObservedService]) -> Micros:
-    """When all replicas of a dependency had last been started, or 0. It shows an outage that no observation has."""
-    return max((_started_at(seen[name]) for name in service.depends_on if name in seen), default=0)
+    """Return the latest time at which all replicas of one dependency had been restarted, or 0.
+
+    This reveals an outage that no observation has caught.
+    """
+    return max((_oldest_replica_start(seen[name]) for name in service.depends_on if name in seen), default=0)
 
 
-def _started_at(observed: ObservedService) -> Micros:
-    """A start after the copy of its data does not count, since the plane has waited for that start."""
+def _oldest_replica_start(observed: ObservedService) -> Micros:
+    """Return when the service's oldest replica started, or 0.
+
+    A start after the copy of its data does not count, since the plane has waited for that start.
+    """
     return min((0 if each.resumed else each.started_at or 0 for each in observed.instances), default=0)
 
 
 def outage_among(service: Service, seen: Mapping[str, ObservedService], *, released_at: Micros | None = None) -> str:
-    """Names a dependency whose state would explain a failure of the service, or "".
+    """Describe a dependency whose state would explain a failure of the service, or return "".
 
-    It has replicas and none ready, or was stopped. Or it has restarted since the service's release, and may be
-    recovering its data unnoticed: without a health check, that is presumed for the release's allowance.
+    Such a dependency has replicas but none ready, or was stopped. Or it has restarted since the service's release, and
+    may be recovering its data unnoticed: without a health check, that is presumed for the release's allowance.
     """
     for observed in (seen[name] for name in service.depends_on if name in seen):
         availability, doubtful = judge(None, observed), any(each.check_unproven for each in observed.instances)
@@ -93,7 +100,7 @@ def outage_among(service: Service, seen: Mapping[str, ObservedService], *, relea
         stopped = stopped or (observed.presence is Presence.STOPPED_BY_US and observed.has_volume)
         if ((observed.total and down) or stopped) and not (observed.ready or doubtful):
             return f"its dependency {observed.name} is down"
-        if released_at is not None and released_at < (started_at := _started_at(observed)):
+        if released_at is not None and released_at < (started_at := _oldest_replica_start(observed)):
             seconds = allowance_s(service.rollout, has_volume=False, needs_volume=True, release=True)
             unchecked = observed.has_volume and all(each.unchecked for each in observed.instances)
             if unchecked and observed.observed_at < started_at + seconds * SECOND:

@@ -11,7 +11,10 @@ CPU_STEP_PERCENT: Final = 5.0  # smaller differences are noise
 
 
 def is_idle(replica: ObservedInstance) -> bool:
-    """An unknown reading is not idle, unless the replica has failed or does not run."""
+    """Whether the replica has no work in progress.
+
+    A replica without a reading counts as idle only if it has failed or does not run.
+    """
     if replica.busy is not None:
         return replica.busy == 0
     awaits_platform = replica.status is InstanceStatus.STARTING and not (replica.pid or replica.starting_since)
@@ -24,7 +27,10 @@ def load_of(replica: ObservedInstance) -> float:
 
 
 def rank_of(replica: ObservedInstance) -> int:
-    """Replicas that are not ready go first, unless the platform has an order of its own."""
+    """Return the replica's rank for removal, lowest first.
+
+    Replicas that are not ready go first, unless the platform has an order of its own.
+    """
     return int(replica.status is InstanceStatus.UP) if replica.removal_rank is None else replica.removal_rank
 
 

@@ -18,7 +18,10 @@ LISTED_MAX: Final = 20
 
 
 class Readings(Record):
-    """What one read of a service has found. `problem` explains each replica that has no entry."""
+    """The work in progress on each replica of a service, from one read.
+
+    `problem` explains each replica that has no entry.
+    """
 
     source: str
     amounts: Mapping[str, float] = {}  # by replica

@@ -20,7 +20,10 @@ class BusySource(Record):
 
 
 def source_of(service: Service, declared: Callable[[str, str], Definition | None]) -> BusySource | None:
-    """A scaling signal serves only if it is known to be zero on an idle replica, which most gauges need not be."""
+    """Return the source that measures the service's work in progress, or None.
+
+    A scaling signal serves only if it is known to be zero on an idle replica, which most gauges need not be.
+    """
     if (block := service.busy) is not None:
         own = BusySource(name="busy", scrape=block.scrape, document=block.document, command=block.command)
         return None if block.is_off else own

@@ -99,18 +99,18 @@ def registrations_for(unit: ScaleUnit) -> tuple[ControllerRegistration, ...]:
 
 
 def writer_of(catalogue: Catalogue, unit: str) -> ControllerRegistration | None:
-    """The one registration that writes this unit's replicas, or None if there is none or more than one."""
+    """Return the registration that writes this unit's replicas, or None unless there is exactly one."""
     return catalogue.writers.get(unit)
 
 
 def check(catalogue: Catalogue) -> tuple[ContractProblem, ...]:
     """Return all problems, sorted by record. If there are none, intents may be accepted."""
     found = [
-        *_references(catalogue),
+        *_reference_problems(catalogue),
         *_cycles(catalogue),
         *_quotas(catalogue),
-        *_capacities(catalogue),
-        *_writers(catalogue),
+        *_capacity_problems(catalogue),
+        *_writer_problems(catalogue),
     ]
     return tuple(sorted(found, key=lambda problem: (problem.about, problem.code, problem.reason)))
 
@@ -135,7 +135,7 @@ def domain_problem(catalogue: Catalogue, unit: ScaleUnit) -> str | None:
     return None
 
 
-def _references(catalogue: Catalogue) -> list[ContractProblem]:
+def _reference_problems(catalogue: Catalogue) -> list[ContractProblem]:
     found = []
     users = _units_of_pools(catalogue)
     for pool in catalogue.pools.values():
@@ -233,7 +233,7 @@ def _quotas(catalogue: Catalogue) -> list[ContractProblem]:
     return found
 
 
-def _capacities(catalogue: Catalogue) -> list[ContractProblem]:
+def _capacity_problems(catalogue: Catalogue) -> list[ContractProblem]:
     found = []
     floors: dict[str, int] = defaultdict(int)
     for unit in catalogue.units.values():
@@ -256,7 +256,7 @@ def _capacities(catalogue: Catalogue) -> list[ContractProblem]:
     return found
 
 
-def _writers(catalogue: Catalogue) -> list[ContractProblem]:
+def _writer_problems(catalogue: Catalogue) -> list[ContractProblem]:
     found = []
     by_unit: dict[str, list[ControllerRegistration]] = defaultdict(list)
     for registration in catalogue.registrations:

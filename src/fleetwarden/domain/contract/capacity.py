@@ -91,16 +91,16 @@ def refusal(
     if unit is None:
         return None
     if change.follows_load:
-        if (found := _ownership(catalogue, problems, unit) or _bounds(unit, change)) is not None:
+        if (found := _ownership_refusal(catalogue, problems, unit) or _bounds_refusal(unit, change)) is not None:
             return found
         if (offline := domain_problem(catalogue, unit)) is not None:
             return UnitRefusal(code="domain", reason=offline)
-    if change.desired > change.current and (found := _growth(catalogue, unit, change, room)) is not None:
+    if change.desired > change.current and (found := _growth_refusal(catalogue, unit, change, room)) is not None:
         return found
-    return None if change.any_time else _maintenance(unit, now)
+    return None if change.any_time else _maintenance_refusal(unit, now)
 
 
-def _ownership(catalogue: Catalogue, problems: Mapping[str, str], unit: ScaleUnit) -> UnitRefusal | None:
+def _ownership_refusal(catalogue: Catalogue, problems: Mapping[str, str], unit: ScaleUnit) -> UnitRefusal | None:
     writer = writer_of(catalogue, unit.name)
     if writer is None or writer.mode is not RegistrationMode.NATIVE:
         writer_name = "nobody" if writer is None else writer.controller
@@ -112,8 +112,8 @@ def _ownership(catalogue: Catalogue, problems: Mapping[str, str], unit: ScaleUni
     return None
 
 
-def _bounds(unit: ScaleUnit, change: CountChange) -> UnitRefusal | None:
-    """Allow an out-of-bounds count only if it moves towards the bounds."""
+def _bounds_refusal(unit: ScaleUnit, change: CountChange) -> UnitRefusal | None:
+    """Refuse an out-of-bounds count, unless it moves towards the bounds."""
     low, high = unit.min_replicas, unit.max_replicas
     above = change.desired > high and change.desired >= change.current
     below = change.desired < low and change.desired <= change.current
@@ -123,7 +123,9 @@ def _bounds(unit: ScaleUnit, change: CountChange) -> UnitRefusal | None:
     return None
 
 
-def _growth(catalogue: Catalogue, unit: ScaleUnit, change: CountChange, room: Callable[[], Room]) -> UnitRefusal | None:
+def _growth_refusal(
+    catalogue: Catalogue, unit: ScaleUnit, change: CountChange, room: Callable[[], Room]
+) -> UnitRefusal | None:
     ceiling = unit.quota.max_units - (unit.quota.burst_units if change.follows_load else 0)
     if change.desired > ceiling:
         kept = ""
@@ -159,7 +161,7 @@ def _growth(catalogue: Catalogue, unit: ScaleUnit, change: CountChange, room: Ca
     return None
 
 
-def _maintenance(unit: ScaleUnit, now: Micros) -> UnitRefusal | None:
+def _maintenance_refusal(unit: ScaleUnit, now: Micros) -> UnitRefusal | None:
     if unit.maintenance is None:
         return None
     window = window_of(unit.maintenance)

@@ -232,7 +232,7 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
         )
     names = {name: _name(own, f"unit.{name}", keys.get(name)) for name in ("pool", "workload", "failure_domain")}
     headroom = whole(own, "unit.headroom", keys["headroom"], 0, UNITS_MAX) if "headroom" in keys else 0
-    maintenance = _maintenance(own, keys["maintenance"]) if "maintenance" in keys else None
+    maintenance = _read_maintenance(own, keys["maintenance"]) if "maintenance" in keys else None
     findings.problems += own.problems
     if own.problems or headroom is None or burst is None:
         return None
@@ -250,7 +250,7 @@ def read_unit(findings: Findings, node: Node) -> UnitSpec | None:
     )
 
 
-def _maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
+def _read_maintenance(own: Findings, node: Node) -> UnitMaintenance | None:
     if not node.mapping:
         example = '{window: "22:00-04:00", outside: queue}'
         own.problem(node, f"unit.maintenance: {described(node)}, expected a mapping such as {example}")

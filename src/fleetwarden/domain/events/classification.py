@@ -148,7 +148,7 @@ _TEST = re.compile(r"^\W*test(?:[ _-]?(?:alert|notification|message|event))?\W*$
 _ALWAYS = frozenset({"watchdog", "deadmansswitch", "deadmanssnitch", "deadmanswitch", "infoinhibitor"})
 
 
-def _remembered[A](judge: Callable[..., A]) -> Callable[..., A]:
+def _cached_classifier[A](judge: Callable[..., A]) -> Callable[..., A]:
     """Cache a classifier, since alert names repeat and classification is expensive."""
     known = lru_cache(maxsize=_KNOWN_MAX)(judge)
 
@@ -184,7 +184,7 @@ def phase_of(status: str) -> Phase:
     return Phase.RESOLVED if word in _RESOLVED else Phase.NOTE
 
 
-@_remembered
+@_cached_classifier
 def is_no_data(*texts: str) -> bool:
     """Whether this is a no-data alert, which is not an outage."""
     return any(_NO_DATA.search(text[:_TEXT_MAX]) for text in texts)
@@ -192,21 +192,21 @@ def is_no_data(*texts: str) -> bool:
 
 def is_notice(*texts: str) -> bool:
     """Whether this is a certificate or domain expiry warning, which is not an outage."""
-    return any(_NOTICE.search(text[:_TEXT_MAX]) for text in texts if _runs_out(text[:_TEXT_MAX].lower()))
+    return any(_NOTICE.search(text[:_TEXT_MAX]) for text in texts if _may_mention_expiry(text[:_TEXT_MAX].lower()))
 
 
-def _runs_out(low: str) -> bool:
+def _may_mention_expiry(low: str) -> bool:
     """Cheap prefilter for the expiry pattern."""
     return "expir" in low or "renew" in low or "valid" in low
 
 
-@_remembered
+@_cached_classifier
 def is_test(*texts: str) -> bool:
     """Whether it is the message that a sender's test button sends."""
     return any(_TEST.search(text[:_TEXT_MAX]) for text in texts)
 
 
-@_remembered
+@_cached_classifier
 def class_of(name: str, *sentences: str) -> EventClass:
     """Classify an alert by its name, falling back to its descriptions.
 
@@ -253,7 +253,10 @@ def _names_pressure(words: list[str]) -> bool:
 
 
 def stated_class(labels: Mapping[str, str]) -> EventClass | None:
-    """The class that a label states.  An unknown value means none, so that a typo causes no restart."""
+    """Return the event class that the labels state, or None without that label.
+
+    An unknown value gives `EventClass.NONE`, so that a typo causes no restart.
+    """
     if (stated := labels.get(CLASS_LABEL)) is None:
         return None
     return next((known for known in EventClass if known == stated.strip().lower()), EventClass.NONE)

@@ -37,9 +37,9 @@ def place(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) ->
     if event.phase is Phase.FIRING:
         if known is not None and known.firing and known.class_ is EventClass.NONE and known.severity != event.severity:
             known = msgspec.structs.replace(known, class_=_evidence_class(event))  # a warning may have escalated
-        return _begun(event, known, now, seq)
+        return _place_firing(event, known, now, seq)
     if event.phase is Phase.RESOLVED:
-        return _ended(event, known, now, seq)
+        return _place_resolved(event, known, now, seq)
     key_time = event.starts_at if event.starts_at is not None else now - now % SAME_WITHIN
     return Placed(key=_key(event, key_time), state=_unheard(event, known, now))
 
@@ -82,7 +82,7 @@ def _key(event: FleetEvent, named: Micros) -> str:
     return f"{event.alert}|{word}|{named}"
 
 
-def _begun(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -> Placed:
+def _place_firing(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -> Placed:
     began = event.starts_at
     state = AlertState(
         alert=event.alert,
@@ -140,7 +140,7 @@ def _stood_since(known: AlertState, starts_at: Micros) -> Micros:
     return min(starts_at, known.changed_at)
 
 
-def _ended(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -> Placed:
+def _place_resolved(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -> Placed:
     named = event.starts_at
     happened = min(now, now if event.ends_at is None else event.ends_at)
     state = AlertState(
@@ -163,7 +163,7 @@ def _ended(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -
         if event.ends_at is not None and happened < known.changed_at:
             return Placed(key=key, state=None, late=True)
         key = f"{key}|{known.changed_at}"
-    if not known.firing and _same_end(event, known, happened, now):
+    if not known.firing and _is_repeated_resolution(event, known, happened, now):
         return _same(key, known, now)
     older = named is not None and known.starts_at is not None and named < _stood_since(known, known.starts_at)
     if older or (named is None and event.ends_at is not None and happened < known.changed_at):
@@ -171,7 +171,7 @@ def _ended(event: FleetEvent, known: AlertState | None, now: Micros, seq: int) -
     return Placed(key=key, state=state, closes=known.event_seq if known.firing else None)
 
 
-def _same_end(event: FleetEvent, known: AlertState, happened: Micros, now: Micros) -> bool:
+def _is_repeated_resolution(event: FleetEvent, known: AlertState, happened: Micros, now: Micros) -> bool:
     if event.starts_at is not None:
         return event.starts_at == known.starts_at
     if event.ends_at is not None:

@@ -52,11 +52,11 @@ def read_match(findings: Findings, node: Node) -> tuple[Match, ...]:
         if len(item.pairs()) > LABELS_MAX:
             findings.problem(item, f"match[{place}]: {len(item.pairs())} labels, at most {LABELS_MAX} can be given")
             continue
-        found.append(_labels(findings, f"match[{place}]", item))
+        found.append(_read_label_patterns(findings, f"match[{place}]", item))
     return tuple(entry for entry in found if entry)
 
 
-def _labels(findings: Findings, field: str, item: Node) -> Match:
+def _read_label_patterns(findings: Findings, field: str, item: Node) -> Match:
     labels: dict[str, str] = {}
     for key, value in item.pairs():
         name = text(findings, f"{field}: a label's name", key, longest=128)

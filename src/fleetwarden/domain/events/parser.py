@@ -127,14 +127,14 @@ def _source(found: Findings, name: str, node: Node) -> EventSource | None:
             headers[header] = text(found, f"{where}.{header}", keys[header], longest=64) or ""
             if not files:
                 found.problem(keys[header], f"{where}.{header}: requires hmac_files")
-    mapping = _mapping(found, where, kind, keys["mapping"]) if "mapping" in keys else None
-    poll = _polling(found, where, kind, keys["poll"]) if "poll" in keys else None
+    mapping = _read_field_mapping(found, where, kind, keys["mapping"]) if "mapping" in keys else None
+    poll = _read_polling(found, where, kind, keys["poll"]) if "poll" in keys else None
     if len(found.problems) > before:
         return None
     return EventSource(name=name, kind=kind, hmac_files=files, mapping=mapping, poll=poll, line=node.line, **headers)
 
 
-def _mapping(found: Findings, where: str, kind: str, node: Node) -> dict[str, str]:
+def _read_field_mapping(found: Findings, where: str, kind: str, node: Node) -> dict[str, str]:
     if kind != "generic":
         found.problem(node, f"{where}.mapping: only allowed for a source of kind generic")
     if not node.mapping or not node.pairs():
@@ -144,7 +144,7 @@ def _mapping(found: Findings, where: str, kind: str, node: Node) -> dict[str, st
     return {name: text(found, f"{where}.mapping.{name}", value, longest=256) or "" for name, value in keys.items()}
 
 
-def _polling(found: Findings, where: str, kind: str, node: Node) -> Polling | None:
+def _read_polling(found: Findings, where: str, kind: str, node: Node) -> Polling | None:
     if kind not in POLLED:
         found.problem(node, f"{where}.poll: only {' and '.join(POLLED)} can be polled")
         return None

@@ -57,7 +57,7 @@ _SWARM_TASK = re.compile(r"(.+)\.[a-z0-9]+\.[a-z0-9]{25}")  # the service, the s
 
 
 class Workload(Record):
-    """What runs a service. `scope` is its namespace, Compose project or Swarm stack."""
+    """The workload that runs a service. `scope` is its namespace, Compose project or Swarm stack."""
 
     kind: WorkloadKind
     name: str

@@ -59,15 +59,15 @@ def advise(fault: Fault, situation: Situation) -> Advice:
     """Return the advice of the first rule that applies, with a first step that policy allows now."""
     results = (rule(fault, situation) for rule in ADVICE)
     advice = next(each for each in results if each is not None)  # the last rule always applies
-    steps = _past_denial(advice.steps, situation.denial) or (suggestions.inspect(fault.service),)
-    steps = (*steps, *_way_back(situation, steps))
+    steps = _steps_around_denial(advice.steps, situation.denial) or (suggestions.inspect(fault.service),)
+    steps = (*steps, *_update_rollback_steps(situation, steps))
     text = prose(advice.text, _data_warning(situation), _quarantine_warning(situation))
     distinct_steps = tuple(dict.fromkeys(_without_empty_logs(step, situation) for step in steps))
     return Advice(handler=advice.handler, text=text, steps=distinct_steps, only_starts=advice.only_starts)
 
 
-def _way_back(situation: Situation, steps: Sequence[NextStep]) -> list[NextStep]:
-    """Offer to take back a recent update of a failing service, unless something else explains or handles that."""
+def _update_rollback_steps(situation: Situation, steps: Sequence[NextStep]) -> list[NextStep]:
+    """Offer to roll back a failing service's recent update, unless the failure is explained or handled."""
     update = situation.update
     is_handled = situation.running is not None or any(each.kind == Kind.ROLLBACK for each in steps)
     if update is None or is_handled or situation.outage or situation.denial or not failed_replicas(situation.seen):
@@ -150,7 +150,7 @@ def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None
 
 
 def _fails_on_kept_data(fault: Fault, situation: Situation) -> Advice | None:
-    """Advise restoring the failed release's snapshot if a rollback has kept the data, and does not start on that."""
+    """Advise restoring the failed release's snapshot if a rollback kept the data and fails on that data."""
     release, rollback = situation.release, situation.rollback
     if release is None or rollback is None or not release.snapshot or release.snapshot_removed:
         return None
@@ -232,7 +232,10 @@ def _lost_network(fault: Fault, situation: Situation) -> Advice | None:
 
 
 def _stopped_answering(fault: Fault, situation: Situation) -> Advice | None:
-    """Advise restarting a replica that runs and no longer answers, since only a health check makes the plane do so."""
+    """Advise restarting a replica that runs but no longer responds.
+
+    The plane restarts such a replica only if it has a health check.
+    """
     if not (situation.unanswered and situation.is_idle) or situation.unresolved_release is not None:
         return None
     replica = situation.unanswered[0] if situation.seen.ready else ""
@@ -620,7 +623,7 @@ def _to_restart(seen: ObservedService, failed: list[ObservedInstance]) -> str:
     return failed[0].id if in_rollout or others_serve else ""
 
 
-def _past_denial(steps: tuple[NextStep, ...], denial: Block | None) -> tuple[NextStep, ...]:
+def _steps_around_denial(steps: tuple[NextStep, ...], denial: Block | None) -> tuple[NextStep, ...]:
     """Adjust the steps so that policy allows the first one. `denial` is the block that would deny a restart now.
 
     Under a freeze or a similar block, put the step that lifts the block first. Under a rate limit, replace the first

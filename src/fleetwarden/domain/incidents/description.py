@@ -52,7 +52,7 @@ def describe(fault: Fault, finding: Finding, situation: Situation) -> Fault:
         case Finding.RECOVERED:
             return _recovered(_with_escalation(fault, situation), situation)
         case Finding.STILL_HEALTHY:
-            return _still_healthy(fault, situation)
+            return _title_after_recovery(fault, situation)
         case Finding.EXEMPT:
             return _titled(fault, f"{fault.service} {_exemption(situation)}")
         case Finding.NO_NEWS:
@@ -310,7 +310,7 @@ def _recovered(fault: Fault, situation: Situation) -> Fault:
     return _titled(fault, title, suggestions.inspect(name)) if action_failed else _titled(fault, title)
 
 
-def _still_healthy(fault: Fault, situation: Situation) -> Fault:
+def _title_after_recovery(fault: Fault, situation: Situation) -> Fault:
     """After a recovery from a failed release, update the title so that it names the version that runs now."""
     if fault.state is FaultState.WITHDRAWN or situation.release_behind(fault) is None:
         return fault

@@ -30,7 +30,10 @@ def later_output(incident: Incident, failed_version: str) -> str:
 
 
 def _telling_warning(incident: Incident) -> Reason | None:
-    """Quote the platform's latest warning, unless the cause does. A back-off only repeats that the replica fails."""
+    """Quote the platform's latest warning, unless the incident's cause already contains it.
+
+    Back-off warnings are skipped, because they only repeat that the replica fails.
+    """
     warnings = () if incident.output is None else incident.output.warnings
     latest = next((each for each in reversed(warnings) if not each.startswith("BackOff: ")), "")
     message = latest.partition(": ")[2]

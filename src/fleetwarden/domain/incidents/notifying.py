@@ -114,7 +114,7 @@ def _is_gathering(incident: Incident, group: Group, now: Micros) -> bool:
 
 
 def _became_critical(case: _Notified) -> str:
-    """Page for an incident that has only been notified as an error so far."""
+    """Return CRITICAL if an incident that was only notified as an error should now page, or ""."""
     if case.severity != CRITICAL or case.incident.paged_at is not None:
         return ""
     if case.group.storms or _has_overdue_outage(case.group):
@@ -144,8 +144,8 @@ def _outage_joined(case: _Notified) -> str:
     return ERROR if linked else case.severity
 
 
-def _reminder(case: _Notified) -> str:
-    """Repeat the notification of an incident that has gone on for hours."""
+def _reminder_severity(case: _Notified) -> str:
+    """Return the severity of a reminder for an incident that has gone on for hours, or ""."""
     active = case.incident.failing or case.incident.storms
     return case.severity if active and case.quiet_for >= REMIND_AFTER else ""
 
@@ -175,7 +175,7 @@ def _found_down(case: _Notified) -> str:
 REASONS_TO_REPEAT: tuple[Callable[[_Notified], str], ...] = (
     _became_critical,
     _outage_joined,
-    _reminder,
+    _reminder_severity,
     _down_again,
     _new_step,
     _found_down,

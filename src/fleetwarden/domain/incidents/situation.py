@@ -95,7 +95,7 @@ class Situation(Record):
 
     @property
     def seen(self) -> ObservedService:
-        """The observation, or one with an unknown status if there is none."""
+        """The service's observation, or a placeholder with an unknown status if it was not observed."""
         if self.observed is not None:
             return self.observed
         return ObservedService(name=self.service.name, observed_at=self.now, source="", status=ServiceStatus.UNKNOWN)
@@ -111,7 +111,7 @@ class Situation(Record):
 
     @property
     def obstacle(self) -> Block | None:
-        """What keeps the reconciler from repairing the service, if a person may have to act on that; else None.
+        """The block on the reconciler's repair of the service, if an operator may have to act; else None.
 
         Examples are a pending approval, a freeze, and the backoff after restarts that have not helped.
         """
@@ -244,9 +244,10 @@ class Situation(Record):
 
     @property
     def outside_cause(self) -> str:
-        """Why the failure of the last release lies outside its revision, until a replica has become ready since.
+        """The reason why the last release's failure lies outside its revision, or "".
 
-        Replicas from before that release prove nothing, since they have not read what has changed.
+        It is "" once a replica has become ready since that release. Older replicas prove nothing, since they have not
+        read what has changed.
         """
         if self.release is None or self.accepted:
             return ""

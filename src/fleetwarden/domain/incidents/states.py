@@ -25,7 +25,7 @@ STABLE_AFTER_RELAPSE: Micros = 300 * SECOND
 
 
 class Finding(Enum):
-    """What an observation means for a fault."""
+    """The meaning of an observation for a fault."""
 
     EXEMPT = auto()  # the service need not serve: WITHDRAWN
     UNOBSERVED = auto()  # the substrate gives no observation: UNOBSERVED

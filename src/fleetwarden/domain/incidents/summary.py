@@ -166,13 +166,13 @@ def _steps(group: Group, failing_roots: Sequence[Fault]) -> tuple[NextStep, ...]
     """
     if group.storms:
         firsts = [step for step in _first_steps(failing_roots) if step.verb is not Verb.CLEAR_BREAKER]
-        return (suggestions.clear_breaker(), *_combined(firsts))[:STEPS_MAX]
+        return (suggestions.clear_breaker(), *_combine_steps(firsts))[:STEPS_MAX]
     if not failing_roots:  # every fault has ended, but one may have left a step, such as reading its logs
         return next((fault.steps for fault in group.faults if fault.steps), ())
     if len(failing_roots) == 1:
         return failing_roots[0].steps[:STEPS_MAX]
     rollbacks = [step for fault in failing_roots for step in fault.steps[1:] if step.verb in ROLLBACKS]
-    return (*_combined(_first_steps(failing_roots))[:STEPS_MAX], *_named(rollbacks)[:STEPS_MAX])
+    return (*_combine_steps(_first_steps(failing_roots))[:STEPS_MAX], *_named(rollbacks)[:STEPS_MAX])
 
 
 def _first_steps(faults: Sequence[Fault]) -> list[NextStep]:
@@ -180,7 +180,7 @@ def _first_steps(faults: Sequence[Fault]) -> list[NextStep]:
     return [fault.steps[0] for fault in faults if fault.steps]
 
 
-def _combined(steps: Sequence[NextStep]) -> tuple[NextStep, ...]:
+def _combine_steps(steps: Sequence[NextStep]) -> tuple[NextStep, ...]:
     """Shorten a list of steps from several services.
 
     Several approvals become one step. If all steps have the same command, one step stands for all. Every other step

@@ -25,7 +25,7 @@ REMEMBERED_MAX = 500  # services, for each of the agenda's mappings
 
 
 class Ending(StrEnum):
-    """What a story waits for. The comment says what `Waiting.ref` is."""
+    """The event that a deferred notification waits for. Each comment says what `Waiting.ref` is."""
 
     VERDICT = auto()  # of an update's watch; the action
     OUTCOME = auto()  # of an incident that has not paged; the incident

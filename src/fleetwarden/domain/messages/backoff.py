@@ -40,13 +40,16 @@ class TargetBackoff:
             self.first_at = now + retry_after(self.first_failures - _FREE_FAILURES)
 
     def choose(self, waiting: Sequence[Delivery], now: Micros) -> Delivery | None:
-        """The message to send now, of the target's open ones. A new critical message ends the current wait."""
+        """Choose which of the target's open messages to send now, or return None.
+
+        A new critical message ends the current backoff.
+        """
         if now < self.paused_until:
             return None
         newest = max((delivery.seq for delivery in waiting if delivery.critical), default=0)
         if newest > self.newest_critical:
             self.newest_critical, self.first_at, self.retry_at = newest, 0, 0
-        due = list(_due(waiting, now))
+        due = list(_due_messages(waiting, now))
         new = [delivery for delivery in due if not delivery.attempts and self.first_at <= now]
         failed = [delivery for delivery in due if delivery.attempts and self.retry_at <= now]
         heads = (
@@ -59,8 +62,8 @@ class TargetBackoff:
         return delivery.fields.kind == NoticeKind.INCIDENT or (delivery.critical and self.first_failures > 0)
 
 
-def _due(waiting: Sequence[Delivery], now: Micros) -> Iterator[Delivery]:
-    """The unclaimed messages whose time has come, and that are the oldest under their key."""
+def _due_messages(waiting: Sequence[Delivery], now: Micros) -> Iterator[Delivery]:
+    """Yield the unclaimed messages that are due and are the oldest under their key."""
     keys = set[str]()
     for delivery in waiting:
         if delivery.key in keys:

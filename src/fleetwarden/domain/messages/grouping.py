@@ -154,22 +154,22 @@ def fold(target: str, recent: Sequence[Delivery], news: Iterable[RoutedNotice], 
     for notice in news:
         if notice.key:
             if not _repeats(kept, notice):
-                kept.append(_message(target, notice, now, now))
+                kept.append(_new_delivery(target, notice, now, now))
                 changed[len(kept) - 1] = kept[-1]
             continue
         place = _place(kept, notice)
         if place is not None:
-            kept[place] = changed[place] = _joined(kept[place], notice)
+            kept[place] = changed[place] = _with_notice_added(kept[place], notice)
             continue
         critical = notice.severity == CRITICAL
         if _room(kept, critical, now):
-            kept.append(_message(target, notice, _due(kept, notice, now), now))
+            kept.append(_new_delivery(target, notice, _due(kept, notice, now), now))
         elif (rest := _rest(kept, critical)) is not None:
-            kept[rest] = changed[rest] = _joined(kept[rest], notice)
+            kept[rest] = changed[rest] = _with_notice_added(kept[rest], notice)
             continue
         else:
             overflow = msgspec.structs.replace(notice, kind=_REST, subject="", fields=Fields(kind=NoticeKind.OTHER))
-            kept.append(_message(target, overflow, now + WINDOW, now))
+            kept.append(_new_delivery(target, overflow, now + WINDOW, now))
         changed[len(kept) - 1] = kept[-1]
         if critical:
             changed |= _flushed(kept, notice.subject, now)
@@ -247,7 +247,7 @@ def _due(kept: Sequence[Delivery], notice: RoutedNotice, now: Micros) -> Micros:
     return max([now, *(at + WINDOW for at in same)])
 
 
-def _message(target: str, notice: RoutedNotice, due: Micros, now: Micros) -> Delivery:
+def _new_delivery(target: str, notice: RoutedNotice, due: Micros, now: Micros) -> Delivery:
     return Delivery(
         at=now,
         target=target,
@@ -264,7 +264,7 @@ def _message(target: str, notice: RoutedNotice, due: Micros, now: Micros) -> Del
     )
 
 
-def _joined(message: Delivery, notice: RoutedNotice) -> Delivery:
+def _with_notice_added(message: Delivery, notice: RoutedNotice) -> Delivery:
     lines, worst = list(message.lines), min(message.severity, notice.severity, key=_WORST_FIRST.index)
     for place, line in enumerate(lines):
         if line.summary == notice.summary:

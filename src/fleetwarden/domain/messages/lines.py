@@ -19,7 +19,7 @@ TEXT_MAX = 400  # of each fact, so that an agenda stays small
 
 
 class Line(Code):
-    """What a line of a report says."""
+    """Message codes for the lines of a report."""
 
     LINE_UPDATED = auto()
     LINE_UPDATED_WITHOUT_VERDICT = auto()

@@ -61,7 +61,7 @@ class ApprovalAsked(Record):
 
 
 class Report(Record):
-    """What needs no attention now, in one message."""
+    """One message that collects the news that needs no immediate attention."""
 
     lines: tuple[ReportLine, ...]
 

@@ -89,7 +89,7 @@ def read_notify_file(node: Node, *, digest: str = "") -> NotifyDocument:
     if version is not None and not is_version_1(version):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
     names, targets = _targets(found, keys.get("targets"))
-    routes = _routes(found, keys.get("routes"), names)
+    routes = _read_routes(found, keys.get("routes"), names)
     found.raise_if_any(f"{node.file} cannot be used")
     return NotifyDocument(targets=targets, routes=routes, digest=digest)
 
@@ -172,7 +172,7 @@ def _report_at(found: Findings, location: str, node: Node, *, quiet: bool) -> st
     return written or ""
 
 
-def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route, ...]:
+def _read_routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route, ...]:
     if node is None or node.value is None:
         return ()
     if not node.is_list:
@@ -180,11 +180,11 @@ def _routes(found: Findings, node: Node | None, names: set[str]) -> tuple[Route,
         return ()
     if len(node.items()) > ROUTES_MAX:
         found.problem(node, f"routes: {len(node.items())} entries, at most {ROUTES_MAX} are allowed")
-    routes = [_route(found, f"routes[{place}]", item, names) for place, item in enumerate(node.items())]
+    routes = [_read_route(found, f"routes[{place}]", item, names) for place, item in enumerate(node.items())]
     return tuple(route for route in routes if route is not None)
 
 
-def _route(found: Findings, about: str, node: Node, names: set[str]) -> Route | None:
+def _read_route(found: Findings, about: str, node: Node, names: set[str]) -> Route | None:
     if not node.mapping:
         found.problem(node, f"{about}: {described(node)}, expected a mapping such as {{to: [oncall]}}")
         return None

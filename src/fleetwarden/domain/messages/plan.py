@@ -46,7 +46,10 @@ def _without_second_page(notice: Notice, records: Records) -> Notice:
 
 
 def _joined_to_incident(notice: Notice, draft: Draft) -> Notice:
-    """Break-glass joins the alert of its service's incident. It is routed as critical, but pages no target twice."""
+    """Attach a break-glass notice to the alert of its service's incident.
+
+    The notice is routed as critical, but pages no target twice.
+    """
     incident = draft.records.incident_of(notice.subject) if notice.kind is NoticeKind.BREAK_GLASS else None
     if incident is None or incident.notified_at is None:
         return notice

@@ -29,7 +29,7 @@ def review(draft: Draft) -> None:
     steps = {
         Ending.VERDICT: _verdict,
         Ending.OUTCOME: _outcome,
-        Ending.NEW_STEP: _new_step,
+        Ending.NEW_STEP: _review_failed_fix,
         Ending.STABILITY: _stability,
     }
     for story in draft.agenda.waiting:
@@ -41,7 +41,7 @@ def review(draft: Draft) -> None:
             has_ended = True
         if has_ended:
             draft.agenda = draft.agenda.without(story)
-    _stops(draft, deadline)
+    _review_manual_stops(draft, deadline)
     _report(draft)
 
 
@@ -104,8 +104,11 @@ def _has_repair(draft: Draft, incident: Incident) -> bool:
     return bool(_repairs(draft, incident)) or any(each.name in reported for each in incident.services)
 
 
-def _new_step(draft: Draft, story: Waiting, is_overdue: bool) -> bool:
-    """Tell that a fix has failed, unless its incident has been told again meanwhile, or nothing fails any more."""
+def _review_failed_fix(draft: Draft, story: Waiting, is_overdue: bool) -> bool:
+    """Notify that a fix has failed once the wait is overdue, and return whether the wait is over.
+
+    Nothing is sent if the incident has been notified again meanwhile, or nothing fails any more.
+    """
     incident = draft.records.incident(story.ref)
     if incident.failing and is_overdue:
         draft.announce(incident, draft.about(incident, "error"))
@@ -139,8 +142,8 @@ def _stability(draft: Draft, story: Waiting, is_overdue: bool) -> bool:
     return True
 
 
-def _stops(draft: Draft, deadline: Micros) -> None:
-    """Send one message for all stops by hand, once the oldest has lasted for long."""
+def _review_manual_stops(draft: Draft, deadline: Micros) -> None:
+    """Send one message for all services that were stopped by hand, once the oldest stop is overdue."""
     stories = [each for each in draft.agenda.waiting if each.ending is Ending.START]
     if not stories:
         return

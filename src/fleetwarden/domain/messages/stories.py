@@ -71,17 +71,17 @@ def begins_report_line(notice: Notice) -> bool:
 
 
 def take(draft: Draft, message: Message) -> bool:
-    """Act on a notice that belongs to a story, and return whether that leaves nothing more to say of the notice."""
+    """Handle a notice that belongs to a story, and return whether it needs no message of its own."""
     try:
-        return _take(draft, message)
+        return _handle_by_code(draft, message)
     except NotFound:  # its record has been pruned
         return False
 
 
-def _take(draft: Draft, message: Message) -> bool:  # noqa: C901, PLR0912 - one row for each code
+def _handle_by_code(draft: Draft, message: Message) -> bool:  # noqa: C901, PLR0912 - one row for each code
     notice = message.notice
     if notice.kind is NoticeKind.INCIDENT and notice.fact("id"):
-        return _incident(draft, message)
+        return _handle_incident(draft, message)
     match notice.reason.code:
         case code if code in _NO_NEWS:
             return True
@@ -110,13 +110,17 @@ def _take(draft: Draft, message: Message) -> bool:  # noqa: C901, PLR0912 - one 
             | NoticeCode.WATCH_FOLLOWED_UP
             | NoticeCode.WATCH_NOT_FOLLOWED_UP
         ):
-            return _failed_watch(draft, notice) if "watch" in notice.facts else _gets_incidents(draft, notice.subject)
+            return (
+                _handle_failed_watch(draft, notice)
+                if "watch" in notice.facts
+                else _gets_incidents(draft, notice.subject)
+            )
         case NoticeCode.CALLED_BACK:
-            return _called_back(draft, notice.subject)
+            return _handle_recalled_member(draft, notice.subject)
         case NoticeCode.DOWNGRADED_OUTSIDE | NoticeCode.RELEASED_OUTSIDE_UNDOING:
-            return _join_others(draft, message)
+            return _merge_undone_updates(draft, message)
         case Found.CANNOT_POLL:
-            return _join_polls(draft, notice)
+            return _merge_poll_failures(draft, notice)
         case NoticeCode.WATCH_NOT_JUDGED | NoticeCode.WATCH_NOT_VERIFIED:
             watch = draft.records.watch(parse_id("V", notice.fact("watch")))
             return not watch.findings.unchecked or draft.notified_incident(notice.subject) is not None
@@ -137,8 +141,12 @@ def _gets_incidents(draft: Draft, service: str) -> bool:
     return draft.wants(service, "error", NoticeKind.INCIDENT)
 
 
-def _incident(draft: Draft, message: Message) -> bool:
-    """Page at once. Let an incident that the plane is handling end first, and repeat one only for a new step."""
+def _handle_incident(draft: Draft, message: Message) -> bool:
+    """Notify a quiet target of an incident, or defer the notification.
+
+    A page is sent at once. An incident that the plane is handling may end first, and an incident is repeated only for a
+    new step.
+    """
     incident = draft.records.incident(parse_id("INC", message.notice.fact("id")))
     if message.notice.closed:
         draft.agenda = draft.agenda.with_advice(incident.id, None)
@@ -232,8 +240,11 @@ def _drift(draft: Draft, message: Message) -> bool:
     return True
 
 
-def _join_others(draft: Draft, message: Message) -> bool:
-    """One command may take back the updates of several services. What is found together is told together."""
+def _merge_undone_updates(draft: Draft, message: Message) -> bool:
+    """Merge the notice into an earlier one about an undone update, and return whether there was one.
+
+    One command may revert the updates of several services.
+    """
     notice = message.notice
     for place, earlier in enumerate(draft.messages):
         reason = earlier.notice.reason
@@ -250,8 +261,11 @@ def _join_others(draft: Draft, message: Message) -> bool:
     return False
 
 
-def _join_polls(draft: Draft, notice: Notice) -> bool:
-    """One outage of a registry fails the polls of all its repositories. The first cause stands for the others."""
+def _merge_poll_failures(draft: Draft, notice: Notice) -> bool:
+    """Merge the notice into an earlier one about a failed poll, and return whether there was one.
+
+    One outage of a registry fails the polls of all its repositories. The first cause stands for the others.
+    """
     for place, earlier in enumerate(draft.messages):
         if (reason := earlier.notice.reason).code == Found.CANNOT_POLL:
             names = f"{reason.args['repository']}, {notice.reason.args['repository']}"
@@ -261,8 +275,11 @@ def _join_polls(draft: Draft, notice: Notice) -> bool:
     return False
 
 
-def _called_back(draft: Draft, service: str) -> bool:
-    """Leave a member that is to go back to its incident. One that was told is told again with its new step."""
+def _handle_recalled_member(draft: Draft, service: str) -> bool:
+    """Leave the notice of a member's rollback to its incident, and return whether that is possible.
+
+    An incident that was already notified is notified again with its new step.
+    """
     if not _gets_incidents(draft, service):
         return False
     if (incident := draft.notified_incident(service)) is not None:
@@ -270,8 +287,11 @@ def _called_back(draft: Draft, service: str) -> bool:
     return True
 
 
-def _failed_watch(draft: Draft, notice: Notice) -> bool:
-    """Leave a failed watch to its incident. One that was told before a fix began is told again if the fix fails."""
+def _handle_failed_watch(draft: Draft, notice: Notice) -> bool:
+    """Leave the notice of a failed watch to its incident, and return whether that is possible.
+
+    An incident that was notified before a fix began is notified again if the fix fails.
+    """
     watch = draft.records.watch(parse_id("V", notice.fact("watch")))
     if watch.kind == Kind.SCALE or not _gets_incidents(draft, watch.service):
         return False

@@ -64,14 +64,14 @@ def _value(rest: str) -> tuple[str, str]:
                 return "", f"the closing {quote} is missing"
             if _COMMENT.sub("", quoted["after"]).strip():
                 return "", f"text after the closing {quote}"
-            return (quoted["text"], "") if quote == "'" else _unescaped(quoted["text"])
+            return (quoted["text"], "") if quote == "'" else _unescape_quoted_value(quoted["text"])
     value = _COMMENT.sub("", rest).strip()
     if _FILLED_IN.search(value):
         return "", "variables and commands are not expanded: write the value, in '…' if it contains a '$' or '`'"
     return value, ""
 
 
-def _unescaped(text: str) -> tuple[str, str]:
+def _unescape_quoted_value(text: str) -> tuple[str, str]:
     plain: list[str] = []
     place = 0
     while place < len(text):

@@ -11,7 +11,7 @@ _QUANTITY = re.compile(r"([0-9]{1,18}(?:\.[0-9]{0,9})?|\.[0-9]{1,9})(?:([eE][-+]
 
 
 def parse_quantity(text: str) -> Decimal:
-    """Raises ValueError."""
+    """Parse a quantity such as 500m, 1Gi or 2e3. Raises ValueError."""
     matched = _QUANTITY.fullmatch(text)
     if matched is None or (matched[3] or "") not in _SUFFIXES:
         raise ValueError(f"invalid quantity: {text[:40]!r}; expected a value such as 500m, 100 or 1Gi")

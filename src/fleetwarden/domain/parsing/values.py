@@ -31,7 +31,7 @@ def described(node: Node) -> str:
 
 
 def close(name: str, known: Iterable[str]) -> str:
-    """` (did you mean 'x'?)`, or nothing where no known name is close."""
+    """Return a hint such as ` (did you mean 'x'?)` for the closest known name, or ""."""
     found = get_close_matches(name, list(known), n=1)
     return f" (did you mean {found[0]!r}?)" if found else ""
 
@@ -66,7 +66,7 @@ def problem_of_number(node: Node, low: float, high: float, *, above: bool = Fals
 
 
 def whole(findings: Findings, field: str, node: Node, low: int, high: int) -> int | None:
-    """A whole number in [low, high]."""
+    """Read a whole number in [low, high], or report a problem and return None."""
     if problem := problem_of_whole(node, low, high):
         findings.problem(node, f"{field}: {problem}")
         return None
@@ -74,7 +74,7 @@ def whole(findings: Findings, field: str, node: Node, low: int, high: int) -> in
 
 
 def number(findings: Findings, field: str, node: Node, low: float, high: float) -> float | None:
-    """A finite number in [low, high]."""
+    """Read a finite number in [low, high], or report a problem and return None."""
     if problem := problem_of_number(node, low, high):
         findings.problem(node, f"{field}: {problem}")
         return None
@@ -84,9 +84,9 @@ def number(findings: Findings, field: str, node: Node, low: float, high: float) 
 def text(
     findings: Findings, field: str, node: Node, *, longest: int = 4096, show: bool = True, lines: bool = False
 ) -> str | None:
-    """Text of 1 to `longest` characters without control characters.
+    """Read text of 1 to `longest` characters without control characters, or report a problem.
 
-    `show` false keeps a secret out of the message; `lines` allows line breaks and tabs.
+    `show=False` keeps a secret out of the message; `lines` allows line breaks and tabs.
     """
     value = node.value
     if not isinstance(value, str):

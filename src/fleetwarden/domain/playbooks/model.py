@@ -113,7 +113,7 @@ class PlaybookEntry(Record):
     def answers(self, event: StoredEvent, key: str) -> bool:
         """Whether this playbook matches the event under `key`."""
         alert = event.event
-        if _spelled(key) not in map(_spelled, self.on) or self.class_ not in ("", alert.class_):
+        if _normalised_key(key) not in map(_normalised_key, self.on) or self.class_ not in ("", alert.class_):
             return False
         if not (_selects(self.services, alert.service or "") and _selects(self.alerts, alert.name)):
             return False
@@ -125,7 +125,7 @@ def _selects(globs: Sequence[str], name: str) -> bool:
     return not globs or any(fnmatchcase(name, glob) for glob in globs)
 
 
-def _spelled(key: str) -> str:
+def _normalised_key(key: str) -> str:
     """Normalise the source part of a key."""
     source, colon, severity = key.partition(":")
     return f"{source_of(source)}{colon}{severity}"

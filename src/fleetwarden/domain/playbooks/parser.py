@@ -66,12 +66,12 @@ def read_playbooks_file(node: Node) -> tuple[PlaybookEntry, ...]:
             if len(listed.items()) > PLAYBOOKS_MAX:
                 found.problem(listed, f"playbooks: {len(listed.items())} entries, at most {PLAYBOOKS_MAX} are allowed")
             for item in listed.items():
-                _entry(found, item, entries)
+                _read_playbook(found, item, entries)
     found.raise_if_any(f"{node.file} cannot be used")
     return tuple(entries.values())
 
 
-def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> None:
+def _read_playbook(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> None:
     if not node.mapping:
         found.problem(node, f"{described(node)}, expected a mapping such as {{name: …, on: […], steps: […]}}")
         return
@@ -96,7 +96,7 @@ def _entry(found: Findings, node: Node, entries: dict[str, PlaybookEntry]) -> No
     services = _globs(found, "services", keys["services"]) if "services" in keys else ()
     alerts = _globs(found, "alerts", keys["alerts"]) if "alerts" in keys else ()
     labels = _labels(found, keys["labels"]) if "labels" in keys else {}
-    steps = _steps(found, keys["steps"]) if "steps" in keys else ()
+    steps = _read_steps(found, keys["steps"]) if "steps" in keys else ()
     if name and on and kind is not None and name not in entries:
         where = f"{node.file}:{node.line}"
         entries[name] = PlaybookEntry(
@@ -139,7 +139,7 @@ def key_problem(key: str) -> str | None:
     return None
 
 
-def _steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
+def _read_steps(found: Findings, node: Node) -> tuple[PlaybookStep, ...]:
     if not node.is_list or not node.items():
         found.problem(node, f"steps: {described(node)}, expected a list of at least one step")
         return ()
@@ -246,7 +246,7 @@ def _step(found: Findings, node: Node) -> PlaybookStep | None:
     if step.kind not in _TOLD:
         found.problem(value, f"{kind}: takes no arguments; write it as a single word")
         return None
-    return _message_step(found, step, value)
+    return _read_message_step(found, step, value)
 
 
 def _seconds(node: Node) -> Node:
@@ -283,7 +283,7 @@ def _plain(kind: StepKind) -> PlaybookStep:
     return PlaybookStep(kind=kind, when=When.FAILED if kind is StepKind.ESCALATE else When.ALWAYS)
 
 
-def _message_step(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | None:
+def _read_message_step(found: Findings, step: PlaybookStep, node: Node) -> PlaybookStep | None:
     name = step.kind.value
     if not node.mapping:
         found.problem(node, f"{name}: {described(node)}, expected a mapping such as {{text: …, when: failed}}")

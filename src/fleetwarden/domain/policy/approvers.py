@@ -47,7 +47,7 @@ class Progress(NamedTuple):
 
 
 def read_approvers(findings: Findings, node: Node) -> Approvers | None:
-    """The block `{teams: [dba], count: 2}`, or None with the problems in `findings`."""
+    """Parse a block such as `{teams: [dba], count: 2}`, or return None with the problems in `findings`."""
     example = "such as {teams: [dba], count: 2}"
     if not node.mapping:
         findings.problem(node, f"approvers: {quoted(node)} is not a mapping with teams and count, {example}")
@@ -56,14 +56,14 @@ def read_approvers(findings: Findings, node: Node) -> Approvers | None:
     parts = findings.keys(node, ("teams", "count"))
     if not parts and len(findings.problems) == before:
         findings.problem(node, f"approvers is empty: give teams, count or both, {example}")
-    teams = _teams(findings, parts["teams"]) if "teams" in parts else None
+    teams = _read_team_list(findings, parts["teams"]) if "teams" in parts else None
     count = whole(findings, "approvers.count", parts["count"], 1, COUNT_MAX) if "count" in parts else 1
     if len(findings.problems) > before or count is None:
         return None
     return Approvers(teams=teams, count=count)
 
 
-def _teams(findings: Findings, node: Node) -> tuple[str, ...]:
+def _read_team_list(findings: Findings, node: Node) -> tuple[str, ...]:
     if not node.is_list:
         findings.problem(node, f"approvers.teams: {quoted(node)} is not a list of teams (write [] for nobody)")
         return ()
@@ -83,7 +83,7 @@ def _teams(findings: Findings, node: Node) -> tuple[str, ...]:
 
 
 def read_teams(names: Iterable[str]) -> tuple[str, ...]:
-    """Teams of an identity, each once, in order.  Raises Misconfigured."""
+    """Validate an identity's teams, and return them in order without duplicates. Raises Misconfigured."""
     teams = tuple(dict.fromkeys(names))
     for name in teams:
         if problem := name_problem(name):
@@ -153,7 +153,7 @@ def vote_problem(needed: Needed, teams: Iterable[str]) -> str | None:
 
 
 def progress(needed: Needed, voters: Sequence[Iterable[str]]) -> Progress:
-    """`voters` are the teams of each vote in favour."""
+    """Return how many of the needed votes have been given. `voters` has the teams of each vote in favour."""
     given = sum(min(part.count, sum(not vote_problem(part, teams) for teams in voters)) for part in needed.parts)
     return Progress(given, sum(part.count for part in needed.parts))
 

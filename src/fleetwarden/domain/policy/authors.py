@@ -32,11 +32,11 @@ class Author(Record):
         return cls(person=request.requested_by, token=request.token, teams=request.teams, aliases=request.aliases)
 
     def named_in(self, request: ActionRequest) -> ActionRequest:
-        """The controller's request, with this person as its requester."""
+        """Return a copy of the controller's request with this person as its requester."""
         return replace(request, requested_by=self.person, token=self.token, teams=self.teams, aliases=self.aliases)
 
     def own(self, request: ActionRequest) -> ActionRequest:
-        """The request as if this person had proposed it."""
+        """Return a copy of the request as if this person had proposed it."""
         return replace(self.named_in(request), source=Source.OPERATOR)
 
 
@@ -68,7 +68,10 @@ def count_goal(replicas: object) -> Goal:
 
 
 def version_goal(version: str) -> Goal:
-    """An image is known by its digest, since its followers may name it by different tags."""
+    """Return the goal of running this version.
+
+    An image is identified by its digest, since its followers may name it by different tags.
+    """
     return Goal(aspect=Aspect.VERSION, value=digest_in(version) or version or "unversioned")
 
 
@@ -111,7 +114,7 @@ def goal_of(request: ActionRequest) -> Goal | None:
 
 
 def with_authors_ruling(controllers: Ruling, authors: Ruling) -> Ruling:
-    """Combine the rulings on one request as a controller's and as its author's.
+    """Combine the two rulings on one request: as a controller's request, and as its author's.
 
     The stricter verdict applies. One approval covers both and needs the quorum of each. The action counts against the
     author's own budgets, if they have any.

@@ -52,7 +52,7 @@ class Wave:
 
     def __init__(self, newest_first: Sequence[Use]) -> None:
         self._uses = {use.target: use for use in reversed(newest_first)}  # oldest first
-        self._listed = self._last()
+        self._listed = self._newest_targets()
 
     def add(self, use: Use) -> None:
         """Add a use, which must be newer than all others."""
@@ -61,10 +61,10 @@ class Wave:
             self._listed.appendleft(use.target)
         else:
             self._uses[use.target] = use
-            self._listed = self._last()
+            self._listed = self._newest_targets()
 
-    def _last(self) -> deque[str]:
-        """The newest targets, one more than are listed, newest first."""
+    def _newest_targets(self) -> deque[str]:
+        """The newest `LISTED + 1` targets, newest first."""
         return deque(islice(reversed(self._uses), LISTED + 1), maxlen=LISTED + 1)
 
     @property
@@ -123,7 +123,10 @@ class RateUse(Record, gc=False):
         return False, -inf if self.next_slot_at is None else -self.next_slot_at
 
     def numbers(self, source: str) -> dict[str, JsonValue]:
-        """JSON-ready, with the limit's `source`; `used_at` lists the newest 32, `used_at_omitted` counts the rest."""
+        """Return the rate limit's figures and its `source` as JSON values.
+
+        `used_at` lists the newest 32 uses, and `used_at_omitted` counts the rest.
+        """
         figures: dict[str, JsonValue] = {
             "used": self.used,
             "max": self.limit.max,
@@ -161,7 +164,10 @@ class BlastUse(Record, gc=False):
         return False, -inf if self.next_slot_at is None else -self.next_slot_at
 
     def numbers(self, source: str) -> dict[str, JsonValue]:
-        """JSON-ready, with the limit's `source`; `other_targets` lists 32, `other_targets_omitted` counts the rest."""
+        """Return the blast radius's figures and its `source` as JSON values.
+
+        `other_targets` lists up to 32 targets, and `other_targets_omitted` counts the rest.
+        """
         figures: dict[str, JsonValue] = {
             "targets": self.targets,
             "used": self.used,

@@ -23,9 +23,10 @@ class Binding(Record):
 def binding(
     overrides: Sequence[Rule], in_file: Sequence[Rule], request: ActionRequest, *, with_approvers: bool = False
 ) -> Binding:
-    """`in_file` are the file's matching rules for the caller, in order of precedence.
+    """Return the caller's rules that apply to the request and are not displaced, strictest first.
 
-    `with_approvers` considers only the rules that name approvers, since one that names none removes no quorum.
+    `in_file` are the file's matching rules for the caller, in order of precedence. `with_approvers` considers only the
+    rules that name approvers, since a rule without approvers removes no quorum.
     """
     above = ranked(rule for rule in overrides if rule.per_caller and rule.matches(request))
     prohibitions = [rule for rule in (*above, *in_file) if rule.tier is Tier.FORBIDDEN and not _is_for_everyone(rule)]
@@ -47,7 +48,10 @@ def binding(
 
 
 def _displaces(rule: Rule, other: Rule, request: ActionRequest, *, overrides: bool, prohibited: bool) -> bool:
-    """Beyond its own callers, a rule displaces that of a team, and a token's rule that of its person."""
+    """Whether `rule` takes the place of `other`, so that `other` does not apply to the request.
+
+    Beyond its own callers, a rule displaces a team's rule, and a token's rule displaces its person's rule.
+    """
     outranks = overrides or (rule.specificity > other.specificity and rule.has_services_of(other))
     if _is_within(rule, other):
         return outranks

@@ -65,7 +65,10 @@ class Case(Record):
 
 
 class CasesFile(Record):
-    """All cases.  `policy` is the file that they are about, as written (relative to the cases file), or empty."""
+    """A parsed file of policy test cases.
+
+    `policy` is the path of the policy under test, as written (relative to the cases file), or empty.
+    """
 
     policy: str
     cases: tuple[Case, ...]
@@ -77,7 +80,7 @@ def read_cases(tree: Node, fleet: Fleet) -> CasesFile:
     Raises Misconfigured listing every problem with file and line.
     """
     findings = Findings()
-    read = _file(tree, fleet, findings)
+    read = _read_cases_file(tree, fleet, findings)
     findings.raise_if_any(f"{tree.file} is not a valid cases file")
     assert read is not None
     return read
@@ -90,7 +93,7 @@ def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
     else:
         _, ruling = judge_command(policy, case.overrides, case.command, case.ledger, case.situation, case.now)
     got = {"verdict": ruling.verdict.value, "code": ruling.code, "rule": ruling.rule, "source": ruling.rule_source}
-    mismatches = [name for name, wanted in case.expect.items() if not _meets(name, wanted, got[name])]
+    mismatches = [name for name, wanted in case.expect.items() if not _meets_expectation(name, wanted, got[name])]
     if not mismatches:
         return ruling, None
     wanted = ", ".join(f"{name} {case.expect[name]}" for name in mismatches)
@@ -100,7 +103,7 @@ def judge(policy: Policy, case: Case) -> tuple[Ruling, Problem | None]:
 
 
 def warning_about(policy: Policy, case: Case, ruling: Ruling) -> Problem | None:
-    """A warning about a case that owes its verdict to a malformed request, or to a source that no plane uses for it."""
+    """Return a warning if a case's verdict is due to a malformed request or an unrealistic source."""
     if ruling.code == "structure":
         reason = f"{case.name}: no rule was tested: {ruling.reason}; correct the request, or expect code: structure"
         return Problem(case.file, case.line, reason) if case.expect == {"verdict": Verdict.DENY.value} else None
@@ -112,17 +115,18 @@ def warning_about(policy: Policy, case: Case, ruling: Ruling) -> Problem | None:
     return None
 
 
-def _meets(name: str, wanted: str, got: str) -> bool:
-    """A rule may be named by its beginning: `restart_service web-*` for `restart_service web-*, auto, rate …`.
+def _meets_expectation(name: str, wanted: str, got: str) -> bool:
+    """Whether a field of the ruling has the value that the case expects.
 
-    A source may have more or fewer folders in front: they depend on where the command is run.
+    A rule may be named by its beginning: `restart_service web-*` for `restart_service web-*, auto, rate …`. A source
+    may have more or fewer folders in front: they depend on where the command is run.
     """
     if name == "source" and (got.endswith(f"/{wanted}") or wanted.endswith(f"/{got}")):
         return True
     return got == wanted or (name == "rule" and got.startswith(f"{wanted}, "))
 
 
-def _file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
+def _read_cases_file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
     if not tree.mapping:
         findings.problem(tree, f"the file contains {tree.shape}: expected a mapping with the keys {', '.join(_KEYS)}")
         return None
@@ -131,8 +135,8 @@ def _file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
     if version is not None and not is_version_1(version):
         findings.problem(version, f"version: {quoted(version)} is not 1, the only version that this release reads")
     policy = text(findings, "policy", parts["policy"], longest=TEXT_MAX) if "policy" in parts else ""
-    usual = _moment(findings, parts["now"]) if "now" in parts else None
-    known = _fleet(parts["fleet"], findings) if "fleet" in parts else fleet
+    usual = _read_time(findings, parts["now"]) if "now" in parts else None
+    known = _read_fleet(parts["fleet"], findings) if "fleet" in parts else fleet
     listed = parts.get("cases")
     if listed is None or not listed.is_list or not listed.items():
         findings.problem(listed or tree, "cases: at least one case is needed, as a list")
@@ -140,11 +144,11 @@ def _file(tree: Node, fleet: Fleet, findings: Findings) -> CasesFile | None:
     if len(listed.items()) > CASES_MAX:
         findings.problem(listed, f"cases: {len(listed.items()):,} cases, the limit is {CASES_MAX:,}")
         return None
-    read = [_case(item, place, usual, known, findings) for place, item in enumerate(listed.items(), 1)]
+    read = [_read_case(item, place, usual, known, findings) for place, item in enumerate(listed.items(), 1)]
     return CasesFile(policy=policy or "", cases=tuple(case for case in read if case is not None))
 
 
-def _fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
+def _read_fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
     if not node.mapping:
         findings.problem(node, "fleet: expected a mapping of service names to {group, substrate, replicas}")
         return {}
@@ -160,20 +164,20 @@ def _fleet(node: Node, findings: Findings) -> dict[str, dict[str, JsonValue]]:
     return found
 
 
-def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: Findings) -> Case | None:
+def _read_case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: Findings) -> Case | None:
     before = len(findings.problems)
     if not node.mapping:
         findings.problem(node, f"a case must be a mapping, not {node.shape}")
         return None
     parts = findings.keys(node, _CASE_KEYS)
     name = text(findings, "name", parts["name"], longest=TEXT_MAX) if "name" in parts else f"case {place}"
-    now = _moment(findings, parts["now"]) if "now" in parts else usual
+    now = _read_time(findings, parts["now"]) if "now" in parts else usual
     if now is None and len(findings.problems) == before:
         findings.problem(node, "now: no time, neither in the case nor in the file (such as 2026-12-02T12:00:00Z)")
-    expect = _expect(parts.get("expect"), node, findings)
-    subject = _request(parts.get("request"), node, fleet, findings)
+    expect = _read_expectation(parts.get("expect"), node, findings)
+    subject = _read_request(parts.get("request"), node, fleet, findings)
     command, request = (subject, subject.effects[0][1]) if isinstance(subject, CommandCase) else (None, subject)
-    overrides = _overrides(parts.get("overrides"), findings)
+    overrides = _read_overrides(parts.get("overrides"), findings)
     fields = {
         key: text(findings, key, parts[key], longest=TEXT_MAX) or ""
         for key in ("freeze", "storm", "min_healthy")
@@ -182,7 +186,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
     pending = whole(findings, "pending", parts["pending"], 0, MAX_USES) if "pending" in parts else 0
     if request is None or now is None:
         return None
-    ledger = _ledger(parts.get("ledger"), request, now, findings)
+    ledger = _read_ledger_rows(parts.get("ledger"), request, now, findings)
     if len(findings.problems) > before:
         return None
     freeze = fields.pop("freeze", "")
@@ -201,7 +205,7 @@ def _case(node: Node, place: int, usual: Micros | None, fleet: Fleet, findings: 
     )
 
 
-def _moment(findings: Findings, node: Node) -> Micros | None:
+def _read_time(findings: Findings, node: Node) -> Micros | None:
     try:
         return micros_of(str(node.value))
     except ValueError, OverflowError:
@@ -209,7 +213,7 @@ def _moment(findings: Findings, node: Node) -> Micros | None:
         return None
 
 
-def _expect(node: Node | None, case: Node, findings: Findings) -> dict[str, str]:
+def _read_expectation(node: Node | None, case: Node, findings: Findings) -> dict[str, str]:
     if node is None or not node.mapping:
         findings.problem(node or case, "expect: is missing, such as {verdict: allow}")
         return {}
@@ -224,7 +228,9 @@ def _expect(node: Node | None, case: Node, findings: Findings) -> dict[str, str]
     return found
 
 
-def _request(node: Node | None, case: Node, fleet: Fleet, findings: Findings) -> ActionRequest | CommandCase | None:
+def _read_request(
+    node: Node | None, case: Node, fleet: Fleet, findings: Findings
+) -> ActionRequest | CommandCase | None:
     if node is None:
         findings.problem(case, "request: is missing, such as {kind: restart_service, target: web}")
         return None
@@ -246,7 +252,7 @@ def _request(node: Node | None, case: Node, fleet: Fleet, findings: Findings) ->
         return None
 
 
-def _overrides(node: Node | None, findings: Findings) -> tuple[Rule, ...]:
+def _read_overrides(node: Node | None, findings: Findings) -> tuple[Rule, ...]:
     if node is None:
         return ()
     if not node.is_list:
@@ -266,8 +272,8 @@ def _overrides(node: Node | None, findings: Findings) -> tuple[Rule, ...]:
     return tuple(rules)
 
 
-def _ledger(node: Node | None, request: ActionRequest, now: Micros, findings: Findings) -> Rows:
-    """The rows, where kind and target are the request's and the verdict is `allow` unless a row says otherwise."""
+def _read_ledger_rows(node: Node | None, request: ActionRequest, now: Micros, findings: Findings) -> Rows:
+    """Parse a case's ledger rows, which default to the request's kind and target and to `allow`."""
     if node is not None and not node.is_list:
         findings.problem(node, "ledger: a list of rows, such as {ago_s: 600}")
         return Rows(())
@@ -296,5 +302,5 @@ def _row_time(item: Node, parts: Mapping[str, Node], now: Micros, findings: Find
         findings.problem(item, "ledger: a row needs a time: either at, or ago_s (seconds before now)")
         return moment(now)
     if "at" in parts:
-        return moment(_moment(findings, parts["at"]) or now)
+        return moment(_read_time(findings, parts["at"]) or now)
     return moment(now - int((number(findings, "ago_s", parts["ago_s"], 0, AGO_MAX_S) or 0) * SECOND))

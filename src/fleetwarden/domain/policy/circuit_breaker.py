@@ -29,7 +29,10 @@ _GONE = (Availability.STOPPED, Availability.REMOVED, Availability.PRESUMED_JOB)
 
 
 class StormLimits(Record):
-    """`least`: services (≥ 1); `percent` of the scope's services (0 to 100).  The larger of both opens the breaker."""
+    """The number of failed services that opens a circuit breaker.
+
+    It is the larger of `least` (≥ 1) and `percent` (0 to 100) of the scope's services.
+    """
 
     least: int = 3
     percent: float = 30.0
@@ -64,7 +67,7 @@ class Storms(Record):
     root_causes: tuple[str, ...] = ()  # failed dependencies of other failed services, which may be restarted in a storm
 
     def for_group(self, group: str, host: str | None = None) -> Breaker | None:
-        """The breaker that covers a service of this group and host, the fleet's first."""
+        """Return the open breaker that covers a service of this group and host, preferring the fleet's."""
         scopes = (FLEET, group_scope(group)) if group else (FLEET,)
         breakers = (self.open[scope] for scope in scopes if scope in self.open)
         return next((each for each in breakers if not (host and each.host) or each.host == host), None)
@@ -97,7 +100,7 @@ class BreakerHistory:
         self._explained: set[str] = set()  # until they recover, which is later than their dependency does
 
     def unexplained(self, services: Mapping[str, Service]) -> tuple[dict[str, Micros], tuple[str, ...]]:
-        """The failures that no failed dependency explains, and those among them that explain others."""
+        """Return the failures that no failed dependency explains, and the root causes of other failures."""
         needed = {name: self.fell.keys() & services[name].depends_on for name in self.fell if name in services}
         self._explained = {name for name, failed in needed.items() if failed or name in self._explained}
         roots = {name for failed in needed.values() for name in failed if not needed.get(name)}

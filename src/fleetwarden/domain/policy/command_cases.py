@@ -49,9 +49,9 @@ _BY_KIND = {SET_FREEZE: "freeze on", LIFT_FREEZE: "freeze off", CLEAR_STORM: "st
 
 
 class CommandCase(Record):
-    """Each effect of one command, with the request by which rules match it.
+    """A command under test: each of its effects, with the request by which rules match that effect.
 
-    `mode` and `irreversible` come from the declaration of its target.
+    `mode` and `irreversible` come from the declaration of the command's target.
     """
 
     effects: tuple[tuple[Command, ActionRequest], ...]
@@ -89,8 +89,8 @@ def read_command(fields: Fields, fleet: Fleet) -> CommandCase | None:
         raise ValueError(problem)
     asked = request_of(plain, fleet)
     effects = (
-        (effect, commands.command_request(effect, _caller_on(effect.target, plain, fleet)))
-        for effect in _effects(name, asked, fleet)
+        (effect, commands.command_request(effect, _caller_request_on(effect.target, plain, fleet)))
+        for effect in _effects_of_command(name, asked, fleet)
     )
     return CommandCase(
         effects=tuple(effects),
@@ -108,7 +108,7 @@ def judge_command(
     situation: Situation,
     now: Micros,
 ) -> tuple[ActionRequest, Ruling]:
-    """The first effect that is denied, or else the first of all, with its ruling."""
+    """Judge a command, and return the request and ruling of its first denied effect, or else its first."""
 
     def judge(effect: Command, request: ActionRequest) -> Ruling:
         def decide(action: ActionRequest) -> Ruling:
@@ -124,13 +124,13 @@ def judge_command(
     return next(((request, ruling) for request, ruling in judged if not ruling.allows), judged[0])
 
 
-def _caller_on(target: str, fields: Fields, fleet: Fleet) -> ActionRequest:
-    """The fleet as such has neither a group nor a substrate."""
+def _caller_request_on(target: str, fields: Fields, fleet: Fleet) -> ActionRequest:
+    """Build the caller's request on one target. The target "" is the fleet, with no group or substrate."""
     request = request_of({**fields, "target": target}, fleet)
     return request if target else replace(request, group="", substrate="")
 
 
-def _effects(name: str, request: ActionRequest, fleet: Fleet) -> list[Command]:
+def _effects_of_command(name: str, request: ActionRequest, fleet: Fleet) -> list[Command]:
     kind, target = request.kind, request.target
     is_fleet_wide = target == WHOLE_FLEET and kind in (SET_FREEZE, LIFT_FREEZE, CLEAR_STORM)
     if not is_fleet_wide and (problem := validation.target_problem(request)):
@@ -153,7 +153,10 @@ def _effects(name: str, request: ActionRequest, fleet: Fleet) -> list[Command]:
 
 
 def _override_effects(name: str, request: ActionRequest, known: Fields) -> list[Command]:
-    """The params describe the override that is set or cleared. `from_replicas` is the count before the command."""
+    """Return the effects of `override set` or `override clear`.
+
+    The params describe the override that is set or cleared. `from_replicas` is the count before the command.
+    """
     params: JsonValue = request.params  # as the user wrote them
     if not isinstance(params, Mapping) or params.keys() - {"replicas", "state", "from_replicas"}:
         raise ValueError(f"{name} takes the params replicas, state and from_replicas")

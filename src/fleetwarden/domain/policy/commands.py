@@ -140,22 +140,24 @@ def decide_command(
     if command.destroys:
         return _decide_destruction(decide(request), request, by_admin=by_admin)
     if by_admin and not command.binds_admins:
-        return _ruling(policy, Verdict.ALLOW, None, "allowed, since no rule refuses an administrator this command")
+        return _command_ruling(
+            policy, Verdict.ALLOW, None, "allowed, since no rule refuses an administrator this command"
+        )
     if rule := _refusing_rule(policy, overrides, command, request):
         caller = request.token or "an operator"
         reason = f"{command.kind} on {command.target or 'the fleet'} is {rule.tier} for {caller} ({rule.where})"
-        return _ruling(policy, Verdict.DENY, rule, reason)
+        return _command_ruling(policy, Verdict.DENY, rule, reason)
     if denial := _denied_override(policy, overrides, command, request, decide):
         return denial
     deciding = deciding_rule(policy, overrides, request)
     if deciding is not None and not _restricts(deciding):
-        return _ruling(policy, Verdict.ALLOW, deciding, f"allowed by {deciding.where}: {deciding.words}")
+        return _command_ruling(policy, Verdict.ALLOW, deciding, f"allowed by {deciding.where}: {deciding.words}")
     reason = "allowed, since no rule refuses this command: the defaults and the rules for all actions do not bind it"
-    return _ruling(policy, Verdict.ALLOW, None, reason)
+    return _command_ruling(policy, Verdict.ALLOW, None, reason)
 
 
 def refused_commands(policy: Policy, request: ActionRequest) -> frozenset[str]:
-    """The forms of command that the rules refuse to the caller of this request, if they are judged as its kind."""
+    """Return the forms of command that the rules refuse to the request's caller, for the request's kind."""
     forms = {
         "commands": Command(kind=request.kind),
         "overrides": Command(kind=request.kind, pin=Pin.SET),
@@ -164,7 +166,7 @@ def refused_commands(policy: Policy, request: ActionRequest) -> frozenset[str]:
     return frozenset(name for name, command in forms.items() if _refusing_rule(policy, (), command, request))
 
 
-def _ruling(policy: Policy, verdict: Verdict, rule: Rule | None, reason: str) -> Ruling:
+def _command_ruling(policy: Policy, verdict: Verdict, rule: Rule | None, reason: str) -> Ruling:
     return Ruling(
         verdict=verdict,
         code="tier" if verdict is Verdict.DENY else "ok",
@@ -181,7 +183,10 @@ def _denied(action: Ruling, reason: str) -> Ruling:
 
 
 def _decide_destruction(rollback: Ruling, request: ActionRequest, *, by_admin: bool) -> Ruling:
-    """Whatever stops the caller's rollback stops the command. An administrator takes the place of an approval."""
+    """Decide a command that destroys data by the ruling on the caller's rollback.
+
+    Whatever denies the rollback denies the command. An administrator takes the place of an approval.
+    """
     like_rollback = f"it cannot be undone, so it is judged like a rollback of {request.target}"
     if rollback.verdict is Verdict.DENY:
         return _denied(rollback, f"{like_rollback}: {rollback.reason}")
@@ -193,7 +198,7 @@ def _decide_destruction(rollback: Ruling, request: ActionRequest, *, by_admin: b
 
 def _refusing_rule(policy: Policy, overrides: Sequence[Rule], command: Command, request: ActionRequest) -> Rule | None:
     """The strictest rule that refuses the command to its caller."""
-    deciding, *finals = _binding(policy, overrides, request)
+    deciding, *finals = _deciding_and_final_rules(policy, overrides, request)
     own = [rule for rule in (caller_rule(policy, overrides, request), *finals) if rule and rule.per_caller]
     # A caller with rules of its own must propose its actions, since an override would escape the limits on its queue.
     refusing = [rule for rule in own if _restricts(rule) or command.pin is Pin.SET]
@@ -213,7 +218,7 @@ def _denied_override(
     if command.pin in (Pin.NONE, Pin.NO_ACTION):
         return None
     delegated = replace(request, source=Source.RECONCILER)
-    if _binding(policy, overrides, request) == _binding(policy, overrides, delegated):
+    if _deciding_and_final_rules(policy, overrides, request) == _deciding_and_final_rules(policy, overrides, delegated):
         return None
     direct, later = decide(request), decide(delegated)
     same_approval = direct.queued_by and "tier" in later.queued_by and direct.approvers == later.approvers
@@ -233,7 +238,11 @@ def _names_commands(rule: Rule) -> bool:
 
 
 def _refuses(rule: Rule, command: Command) -> bool:
-    """Operators whose deploys need approval still steer them, and those who may do nothing can still freeze."""
+    """Whether the rule refuses this command.
+
+    Operators whose deploys need approval can still steer those deploys, and operators who may do nothing can still
+    freeze.
+    """
     if _names_commands(rule):
         return _restricts(rule)
     return _addresses_operators(rule) and rule.tier is Tier.FORBIDDEN and command.kind != SET_FREEZE
@@ -243,7 +252,7 @@ def _restricts(rule: Rule) -> bool:
     return rule.tier in (Tier.APPROVAL_REQUIRED, Tier.FORBIDDEN)
 
 
-def _binding(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> list[Rule | None]:
-    """The deciding rule, or None for the defaults, and then the final ones."""
+def _deciding_and_final_rules(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> list[Rule | None]:
+    """Return the deciding rule (None for the defaults), followed by the matching final rules."""
     finals = (*policy.finals.matching(request), *(rule for rule in overrides if rule.final and rule.matches(request)))
     return [deciding_rule(policy, overrides, request), *finals]

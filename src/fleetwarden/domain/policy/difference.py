@@ -21,7 +21,10 @@ IMPLIES = "implies"  # in `Ruling.numbers`: every implied kind, which are those 
 
 
 class State(Record, gc=False):
-    """What policy compares. A stopped service keeps its count. A revision of None is unknown or unchanged."""
+    """A service's state before or after a request, as policy compares it.
+
+    A stopped service keeps its count. A revision of None is unknown or unchanged.
+    """
 
     running: bool
     count: int | None = None
@@ -50,7 +53,7 @@ class ImpliedRequest(Record):
 
 
 def effects(request: ActionRequest, before: State, after: State, *, returns: bool = False) -> Iterator[ImpliedRequest]:
-    """The request under each other kind that its difference has.
+    """Yield the requests of other kinds that the change from `before` to `after` implies.
 
     `returns` says that the new revision has run here and is chosen for that reason.
     """
@@ -101,7 +104,10 @@ def restated(request: ActionRequest, kind: Kind, params: Mapping[str, JsonValue]
 
 
 def strictest(own: Ruling, implied: Ruling, effect: ImpliedRequest) -> Ruling:
-    """Combine two rulings.  One approval covers the checks of both, and needs the quorum of each."""
+    """Combine a request's ruling with that of an implied request, keeping the stricter verdict.
+
+    One approval covers the checks of both, and needs the quorum of each.
+    """
     if own.verdict is Verdict.DENY or implied.verdict is Verdict.ALLOW:
         return own
     if implied.verdict is Verdict.ALLOW_NOTIFY:

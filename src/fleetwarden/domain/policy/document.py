@@ -85,7 +85,7 @@ class Policy:
         return getattr(self.options, name)
 
     def plain(self) -> dict[str, JsonValue]:
-        """JSON-ready, in the file's own shape."""
+        """Return the policy as JSON values, in the structure of its file."""
         return {
             "digest": self.digest,
             "source": self.source,
@@ -141,12 +141,15 @@ def caller_rules(policy: Policy, overrides: Sequence[Rule], request: ActionReque
 
 
 def caller_rule(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """The strictest of the caller's rules that bind."""
+    """Return the strictest of the caller's rules that apply to the request, or None."""
     return next(iter(caller_rules(policy, overrides, request).rules), None)
 
 
 def quorum_rules(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Binding:
-    """The caller's rules whose approvers bind, and a general rule whose approvers they cannot replace."""
+    """Return the rules whose approvers apply to a caller's request.
+
+    These are the caller's own rules, and a general rule whose approvers the caller's rules cannot replace.
+    """
     own = binding(overrides, policy.callers.matching(request), request, with_approvers=True)
     general = general_rule(policy, overrides, request) if own.rules else None
     if general is None or not (general.approvers or general.tier is Tier.APPROVAL_REQUIRED):
@@ -157,7 +160,10 @@ def quorum_rules(policy: Policy, overrides: Sequence[Rule], request: ActionReque
 
 
 def caller_approvers(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> Approvers | None:
-    """The quorums of `quorum_rules`, or None if there are none. Of several teams' plain rules, any one suffices."""
+    """Return the approvers that the `quorum_rules` require, or None if there are no such rules.
+
+    Among the plain rules of several teams, satisfying any one rule suffices.
+    """
     own = quorum_rules(policy, overrides, request)
     pooled = own.permissions if len({rule.team for rule in own.permissions}) == len(own.permissions) else ()
     blocks = [rule.approvers or Approvers() for rule in own.rules if rule not in pooled]
@@ -173,10 +179,10 @@ def _is_more_specific(general: Rule, own: Rule) -> bool:
 
 
 def account_of(policy: Policy, overrides: Sequence[Rule], request: ActionRequest) -> str:
-    """The name that the request's budgets are counted under, or "" for the shared budgets.
+    """Return the name that the request's budgets are counted under, or "" for the shared budgets.
 
-    A caller that any rule names has its own, also where that rule does not match. They are the person's, whatever the
-    token, unless a rule singles out the token.
+    A caller that any rule names has its own budgets, even where that rule does not match. They belong to the person,
+    whatever the token, unless a rule singles out the token.
     """
     if not request.is_manual:
         return ""

@@ -124,7 +124,7 @@ def decide(
     """
     try:
         walk = _Walk(policy, overrides, request, ledger, situation, now, exclude_decision, targets_at_most)
-        return _decide(walk, waives)
+        return _run_checks(walk, waives)
     except Exception as error:  # noqa: BLE001 - fail closed: any error becomes a denial
         message = f"{type(error).__name__}: {error}"
         denial = refuse(policy, "error", f"policy evaluation failed: {message}")
@@ -301,7 +301,7 @@ class _Walk:
 
     def check_tier(self) -> _Answer | None:
         """Find the applicable rules and take the strictest tier."""
-        self._bind()
+        self._select_binding_rules()
         rule_text, where = self.decider.words, self.decider.where
         if self.tier is FORBIDDEN:
             remedy = "the rule is final" if self.decider.final else "only another rule allows it"
@@ -328,7 +328,7 @@ class _Walk:
     def _describe_request(self) -> str:
         return f"{self.request.kind} on {self.request.target}"
 
-    def _bind(self) -> None:
+    def _select_binding_rules(self) -> None:
         defaults, observing = self.policy.defaults, self.observing
         rule = deciding_rule(self.policy, self.overrides, self.request)
         general = general_rule(self.policy, self.overrides, self.request) if self.account else None
@@ -362,7 +362,7 @@ class _Walk:
 
     def constraints(self) -> Constraints:
         self.observing = self.request.kind in OBSERVING_KINDS
-        self._bind()
+        self._select_binding_rules()
         counts_everyone = bool(self.policy.caller_selections)  # otherwise all actions are shared ones
         scopes = [(each, 0 if each.per_caller else 1 + (each.final and counts_everyone)) for each in self.bounds]
         limiting = pending_limit(self.policy, self.overrides, self.request) if self.account else None
@@ -379,7 +379,10 @@ class _Walk:
         )
 
     def _accounts(self, bound: _Bound) -> Accounts:
-        """Whose uses a limit counts for a caller with its own budgets. Other requests count only the shared ones."""
+        """Return the accounts whose uses a limit counts for a caller with its own budgets, or None for all.
+
+        Other requests count only the shared uses.
+        """
         if bound.per_caller:
             return (self.account,)
         return None if bound.final else ("", self.account)
@@ -502,7 +505,10 @@ class _Walk:
         return _Answer(False, reason, bound.words, bound.where, Cause.WINDOW, opens)
 
     def check_pending(self) -> _Answer | None:
-        """Runs last, and only for a request that would be queued."""
+        """Deny the request if its caller has reached `max_pending` approvals.
+
+        This check runs last, and only for a request that would be queued.
+        """
         rule = pending_limit(self.policy, self.overrides, self.request) if self.account else None
         if rule is None or rule.max_pending is None:
             return None
@@ -537,7 +543,7 @@ _CHECKS: tuple[tuple[str, Callable[[_Walk], _Answer | None]], ...] = (
 )
 
 
-def _decide(walk: _Walk, waives: frozenset[str]) -> Ruling:
+def _run_checks(walk: _Walk, waives: frozenset[str]) -> Ruling:
     needs_approval: list[tuple[str, _Answer]] = []
     waived: list[str] = []
     for code, check in _CHECKS:
@@ -545,19 +551,19 @@ def _decide(walk: _Walk, waives: frozenset[str]) -> Ruling:
         if objection is None:
             continue
         if objection.denies:
-            return _ruling(walk, DENY, code, objection)
+            return _build_ruling(walk, DENY, code, objection)
         if code in waives:
             waived.append(code)
         else:
             needs_approval.append((code, objection))
     if needs_approval:
         if (full := walk.check_pending()) is not None:
-            return _ruling(walk, DENY, PENDING, full)
+            return _build_ruling(walk, DENY, PENDING, full)
         code, objection = needs_approval[0]
         approvers = walk.approvers()
         if approvers is not None:
             walk.numbers["approvers"] = plain(approvers)
-        return _ruling(
+        return _build_ruling(
             walk,
             QUEUE_APPROVAL,
             code,
@@ -567,10 +573,10 @@ def _decide(walk: _Walk, waives: frozenset[str]) -> Ruling:
         )
     notify = walk.tier is AUTO_NOTIFY
     verdict = ALLOW_NOTIFY if notify else ALLOW
-    return _ruling(walk, verdict, "ok", walk.allowed(waived), notify=notify)
+    return _build_ruling(walk, verdict, "ok", walk.allowed(waived), notify=notify)
 
 
-def _ruling(
+def _build_ruling(
     walk: _Walk,
     verdict: Verdict,
     code: str,

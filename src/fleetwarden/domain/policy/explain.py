@@ -86,8 +86,10 @@ def explain(
     quorums = quorum_rules(policy, overrides, request).rules if ruling.verdict is Verdict.QUEUE_APPROVAL else ()
     for level, rule in sorted(ordered, key=lambda entry: entry[1] is not winner):
         inherited = general if rule is not None and rule.per_caller else None
-        alone = policies.decide(_only(policy, _inheriting(rule, inherited)), (), request, ledger, situation, now)
-        role, reason = _role(level, rule, winner, before, by_override=winner in overrides)
+        alone = policies.decide(
+            _policy_with_only(policy, _with_inherited_limits(rule, inherited)), (), request, ledger, situation, now
+        )
+        role, reason = _role_and_reason(level, rule, winner, before, by_override=winner in overrides)
         if role == "outranked" and rule is not None and rule in own.rules:
             lifts = winner is not None and STRICTNESS[rule.tier] < STRICTNESS[winner.tier]
             remedy = "a more specific target or kind" if winner in own.permissions else "that rule's caller and team"
@@ -159,8 +161,8 @@ def _in_order(policy: Policy, overrides: Sequence[Rule], request: ActionRequest)
     yield DEFAULTS, None
 
 
-def _inheriting(rule: Rule | None, general: Rule | None) -> Rule | None:
-    """A caller's rule with the limits that it takes from the general one."""
+def _with_inherited_limits(rule: Rule | None, general: Rule | None) -> Rule | None:
+    """Return a caller's rule with the limits that it inherits from the general rule."""
     if rule is None or general is None:
         return rule
     return replace(
@@ -171,7 +173,7 @@ def _inheriting(rule: Rule | None, general: Rule | None) -> Rule | None:
     )
 
 
-def _only(policy: Policy, rule: Rule | None) -> Policy:
+def _policy_with_only(policy: Policy, rule: Rule | None) -> Policy:
     """The policy as it would be with this rule alone, or with nothing but its defaults."""
     if rule is not None:
         return replace(policy, rules=(rule,))
@@ -181,7 +183,7 @@ def _only(policy: Policy, rule: Rule | None) -> Policy:
     return replace(policy, rules=(), defaults=defaults)
 
 
-def _role(
+def _role_and_reason(
     level: str, rule: Rule | None, winner: Rule | None, before: tuple[str, Rule] | None, *, by_override: bool
 ) -> tuple[str, str]:
     if rule is winner and rule is not None and rule.per_caller:

@@ -47,7 +47,7 @@ POSTPONED = frozenset({"freeze", "storm", "pending"})  # the codes of stored den
 
 
 class ExternalLimits(Record):
-    """`start_us`: how long an allowed action may be claimed; `run_us`: how long a claimed one may take."""
+    """Time limits of an external action: `start_us` to claim it once allowed, `run_us` to complete it."""
 
     start_us: Micros = 300 * SECOND
     run_us: Micros = 3600 * SECOND

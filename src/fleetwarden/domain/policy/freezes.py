@@ -42,7 +42,7 @@ def covers_service(scope: str, value: str, *, service: str, group: str) -> bool:
 
 
 def describe_freeze(scope: str, value: str) -> str:
-    """For a sentence: `the fleet`, `group web`, `deploy_service everywhere`, `service db`."""
+    """Describe a freeze's scope: `the fleet`, `group web`, `deploy_service everywhere` or `service db`."""
     if scope == "kind":
         return f"{value} everywhere"
     return f"{scope} {value}" if scope in ("group", "service") else "the fleet"

@@ -110,7 +110,10 @@ def _direction(request: Mapping[str, JsonValue], known: Mapping[str, JsonValue])
 
 
 def override_of(stored: Mapping[str, JsonValue]) -> Rule | None:
-    """The rule of a stored record with its `id`; None if it is switched off.  Raises KeyError, Misconfigured."""
+    """Parse a stored override with its `id` into a rule, or return None if it is inactive.
+
+    Raises KeyError or Misconfigured.
+    """
     rule = {key: value for key, value in stored.items() if key not in ("id", "active")}
     return read_override(str(stored["id"]), rule, active=stored.get("active", True) is not False)
 

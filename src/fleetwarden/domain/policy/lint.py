@@ -30,7 +30,7 @@ UNMATCHED_COMPARED = 50  # each is compared with every service
 
 
 def warn(rules: Sequence[tuple[Node, Rule]], findings: Findings) -> None:
-    """Warnings about each rule by itself and about rules that can never decide."""
+    """Add warnings to `findings` about suspicious rules, and about rules that can never decide."""
     decides: dict[tuple[str, ...], Rule] = {}
     for rule in ranked(rule for _, rule in rules):
         decides.setdefault(_selection(rule), rule)
@@ -68,7 +68,10 @@ def mistyped_kind(kind: str) -> str:
 
 
 def target_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
-    """Rules that match no service.  A rule for an external kind may name anything, so only a near miss is reported."""
+    """Return warnings about rules whose target matches no service.
+
+    A rule for an external kind may name anything, so only a near miss is reported.
+    """
     names = {*fleet.services, *fleet.rejected}
     unmatched = (
         rule
@@ -104,7 +107,7 @@ def _warn_kind(node: Node, rule: Rule, findings: Findings) -> None:
 
 
 def _warn_broad(node: Node, rule: Rule, findings: Findings) -> None:
-    """An automatic rule that matches everything because a key was left out."""
+    """Warn about an automatic rule that matches everything because a key was left out."""
     if rule.tier in AUTOMATIC and any(map(rule.kind_glob.matches, ACTUATED_KINDS)):
         for key in ("kind",) if rule.group or rule.substrate else ("kind", "target"):
             if node.get(key) is None:
@@ -112,7 +115,10 @@ def _warn_broad(node: Node, rule: Rule, findings: Findings) -> None:
 
 
 def _warn_idle_blocks(node: Node, rule: Rule, findings: Findings, *, inherited: bool) -> None:
-    """`inherited` says that a caller's automatic rule may take this rule's window."""
+    """Warn about settings that have no effect at the rule's tier.
+
+    `inherited` says that a caller's automatic rule may take this rule's window.
+    """
     if rule.tier is Tier.FORBIDDEN:
         given = {
             "rate_limit": rule.rate_limit,
@@ -159,14 +165,16 @@ def throttle_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
             text = f"blast_radius {blast.max_targets} targets per {blast.window_s} s"
             wide.setdefault(_Limit(where=place, said=text, most=blast.max_targets), set()).add(service.name)
     found = [
-        _problem(limit, f"allows fewer steps than the cooldown of {_named(names)} permits: the rest are denied")
+        _problem(
+            limit, f"allows fewer steps than the cooldown of {_abbreviated_names(names)} permits: the rest are denied"
+        )
         for limit, names in slow.items()
     ]
     found += [
         _problem(
             limit,
-            f"is smaller than the {len(names)} services that scale under it ({_named(names)}): the rest require "
-            "approval",
+            f"is smaller than the {len(names)} services that scale under it ({_abbreviated_names(names)}): "
+            "the rest require approval",
         )
         for limit, names in wide.items()
         if len(names) > limit.most
@@ -210,7 +218,7 @@ def _cooldown_s(service: Service, direction: str) -> float:
     return DEFAULT_COOLDOWN_S
 
 
-def _named(names: Iterable[str]) -> str:
+def _abbreviated_names(names: Iterable[str]) -> str:
     """The first few names, and how many more."""
     ordered = sorted(names)
     more = f" and {len(ordered) - NAMED} more" if len(ordered) > NAMED else ""

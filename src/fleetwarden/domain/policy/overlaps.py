@@ -15,10 +15,10 @@ from fleetwarden.domain.policy.rules import STRICTNESS, Rule
 
 
 def overlap_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
-    """General rules that a broader one outranks, and `final` rules that leave a request without approvers."""
+    """Warn of general rules that a broader rule outranks, and `final` rules that leave no approvers."""
     found: dict[tuple[str, bool], str] = {}
     suspects = any(_restricts_group(rule) or (rule.final and rule.approvers) for rule in policy.index.rules)
-    for request in _samples(fleet, Rule(tier=Tier.AUTO)) if suspects else ():
+    for request in _sample_requests(fleet, Rule(tier=Tier.AUTO)) if suspects else ():
         if not (matching := policy.index.matching(request)):
             continue
         winner, *others = matching
@@ -42,14 +42,14 @@ def overlap_warnings(policy: Policy, fleet: Fleet) -> tuple[Problem, ...]:
 
 
 def _lifted_prohibitions(policy: Policy, fleet: Fleet) -> Iterator[tuple[str, str]]:
-    """Prohibitions of one kind that lose to a rule which does not name that kind."""
+    """Yield a warning for each prohibition of one kind that loses to a rule that does not name the kind."""
     rules = policy.index.rules
     prohibitions = [rule for rule in rules if rule.tier is Tier.FORBIDDEN and rule.kind_glob.exact and not rule.final]
     for wide in policy.rules:
         if wide.tier is Tier.FORBIDDEN or wide.kind_glob.exact:
             continue
         kinds = {rule.kind for rule in prohibitions if rule.specificity < wide.specificity}
-        for request in _samples(fleet, wide) if kinds else ():
+        for request in _sample_requests(fleet, wide) if kinds else ():
             if request.kind not in kinds or deciding_rule(policy, (), request) is not wide:
                 continue
             if any(final.tier is Tier.FORBIDDEN for final in policy.finals.matching(request)):
@@ -67,10 +67,10 @@ def _outranked(request: ActionRequest, winner: Rule) -> str:
 
 
 def override_warnings(policy: Policy, overrides: Sequence[Rule], fleet: Fleet) -> list[str]:
-    """The overrides that lift a prohibition of the file, each with one request that shows it."""
+    """Return a warning, with an example request, for each override that lifts a prohibition of the file."""
     found = []
     for override in overrides:
-        for request in _samples(fleet, override) if override.tier is not Tier.FORBIDDEN else ():
+        for request in _sample_requests(fleet, override) if override.tier is not Tier.FORBIDDEN else ():
             rule = deciding_rule(policy, (), request)
             if (
                 rule is not None
@@ -88,8 +88,11 @@ def _restricts_group(rule: Rule) -> bool:
     return bool(rule.group or rule.substrate) and rule.tier not in AUTOMATIC and not rule.final
 
 
-def _samples(fleet: Fleet, rule: Rule) -> Iterator[ActionRequest]:
-    """A request for each service, kind and direction that the rule matches. Its patterns name the caller."""
+def _sample_requests(fleet: Fleet, rule: Rule) -> Iterator[ActionRequest]:
+    """Yield a request for each service, kind and direction that the rule matches.
+
+    The rule's own patterns serve as the caller.
+    """
     for service in fleet.services.values():
         for kind in sorted(ACTUATED_KINDS) if rule.target_glob.matches(service.name) else ():
             for direction in ("up", "down") if kind == Kind.SCALE else ("",):

@@ -45,7 +45,7 @@ def read_policy(tree: Node, *, text_digest: str) -> Policy:
     may be used.
     """
     findings = Findings()
-    policy = _policy(tree, text_digest, findings)
+    policy = _parse_policy(tree, text_digest, findings)
     findings.raise_if_any(f"{tree.file} is not a valid policy")
     assert policy is not None
     return policy
@@ -54,7 +54,7 @@ def read_policy(tree: Node, *, text_digest: str) -> Policy:
 def check(tree: Node) -> Findings:
     """Return the problems and warnings that can be found without a fleet. Never raises."""
     findings = Findings()
-    policy = _policy(tree, "", findings)
+    policy = _parse_policy(tree, "", findings)
     findings.warnings.extend(policy.warnings if policy is not None else ())
     return findings
 
@@ -69,8 +69,8 @@ def read_override(id: str, rule: Mapping[str, JsonValue], *, active: bool) -> Ru
     findings, name = Findings(), f"override:{id}"
     parsed = None
     try:
-        tree = _payload(located(dict(rule), name), findings)
-        parsed = None if tree is None else _rule(tree, findings, where=name)
+        tree = _override_rule_node(located(dict(rule), name), findings)
+        parsed = None if tree is None else _parse_rule(tree, findings, where=name)
     except (RecursionError, TypeError, ValueError) as error:
         findings.problem(Node(None, name, 0), f"not readable as a rule ({type(error).__name__})")
     if findings.problems:
@@ -78,8 +78,8 @@ def read_override(id: str, rule: Mapping[str, JsonValue], *, active: bool) -> Ru
     return parsed
 
 
-def _payload(tree: Node, findings: Findings) -> Node | None:
-    """Extract the rule mapping from a record, or return None if it is inactive."""
+def _override_rule_node(tree: Node, findings: Findings) -> Node | None:
+    """Extract the rule mapping from a stored override, or return None if the override is inactive."""
     envelope = {key.value: value for key, value in tree.pairs() if key.value in _OVERRIDE_KEYS}
     flat = tuple((key, value) for key, value in tree.pairs() if key.value not in _OVERRIDE_KEYS)
     scope, active, payload = (envelope.get(name) for name in _OVERRIDE_KEYS)
@@ -107,7 +107,7 @@ def _payload(tree: Node, findings: Findings) -> Node | None:
         return payload
 
 
-def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
+def _parse_policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
     if not tree.mapping or not tree.pairs():  # an empty file is one that is being written, or was lost
         shape = "nothing" if tree.mapping else tree.shape
         findings.problem(
@@ -118,9 +118,9 @@ def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
     version = parts.get("version")
     if version is not None and not is_version_1(version):
         findings.problem(version, f"version: {quoted(version)} is not 1, the only version that this release reads")
-    defaults = _defaults(parts.get("defaults"), tree.file, findings)
-    rules = _rules(parts.get("rules"), findings)
-    options = _options(parts.get("options"), findings)
+    defaults = _parse_defaults(parts.get("defaults"), tree.file, findings)
+    rules = _parse_rules(parts.get("rules"), findings)
+    options = _parse_options(parts.get("options"), findings)
     if findings.problems:
         return None
     advice = Findings()
@@ -135,13 +135,13 @@ def _policy(tree: Node, text_digest: str, findings: Findings) -> Policy | None:
     )
 
 
-def _defaults(node: Node | None, file: str, findings: Findings) -> Defaults:
+def _parse_defaults(node: Node | None, file: str, findings: Findings) -> Defaults:
     built_in = Defaults()
     if node is None or not _is_mapping(findings, "defaults", node):
         return built_in
     parts = findings.keys(node, ("tier", *_BLOCKS))
     tier = word(findings, "defaults.tier", parts["tier"], _TIERS) if "tier" in parts else None
-    rate, blast, window = _blocks(parts, findings)
+    rate, blast, window = _parse_limits_and_window(parts, findings)
     return Defaults(
         tier=built_in.tier if tier is None else Tier(tier),
         rate_limit=rate or built_in.rate_limit,
@@ -152,7 +152,7 @@ def _defaults(node: Node | None, file: str, findings: Findings) -> Defaults:
     )
 
 
-def _rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
+def _parse_rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
     if node is None:
         return []
     if not node.is_list:
@@ -163,7 +163,7 @@ def _rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
         return []
     read: list[tuple[Node, Rule]] = []
     for place, item in enumerate(node.items(), 1):
-        for single in _expanded(item):
+        for single in _expand_list_selectors(item):
             if (rule := _rule_of_list(single, place, findings)) is None:
                 break
             if len(read) == MAX_RULES:
@@ -173,8 +173,8 @@ def _rules(node: Node | None, findings: Findings) -> list[tuple[Node, Rule]]:
     return read
 
 
-def _expanded(rule: Node) -> Iterator[Node]:
-    """One rule for each combination of the selectors that are lists."""
+def _expand_list_selectors(rule: Node) -> Iterator[Node]:
+    """Yield one rule for each combination of the selectors that are lists."""
     if not rule.mapping:
         yield rule
         return
@@ -189,17 +189,17 @@ def _expanded(rule: Node) -> Iterator[Node]:
 def _rule_of_list(node: Node, place: int, findings: Findings) -> Rule | None:
     """Parse a rule, locating it by line, or by index if the policy was not read from a file."""
     if node.line:
-        return _rule(node, findings, where=node.where)
+        return _parse_rule(node, findings, where=node.where)
     own = Findings()
-    rule = _rule(node, own, where=f"{node.file} rule {place}")
+    rule = _parse_rule(node, own, where=f"{node.file} rule {place}")
     findings.problems += [
         Problem(problem.file, problem.line, f"rule {place}: {problem.reason}") for problem in own.problems
     ]
     return rule
 
 
-def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
-    """One rule, or None with the problems in `findings`."""
+def _parse_rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
+    """Parse one rule, or add its problems to `findings` and return None."""
     before = len(findings.problems)
     if not _is_mapping(findings, "a rule", node):
         return None
@@ -211,9 +211,9 @@ def _rule(node: Node, findings: Findings, *, where: str) -> Rule | None:
             findings.problem(node, 'the rule selects nothing: add a selector (kind: "*" matches every kind)')
         if tier is None:
             findings.problem(node, f"the rule has no tier: one of {', '.join(_TIERS)}")
-    rate, blast, window = _blocks(parts, findings)
+    rate, blast, window = _parse_limits_and_window(parts, findings)
     approvers = read_approvers(findings, parts["approvers"]) if "approvers" in parts else None
-    verified_on = _verified_on(findings, parts["verified_on"], selectors) if "verified_on" in parts else None
+    verified_on = _parse_verified_on(findings, parts["verified_on"], selectors) if "verified_on" in parts else None
     max_pending = _max_pending(findings, parts["max_pending"], selectors) if "max_pending" in parts else None
     final = _flag(findings, "final", parts["final"]) if "final" in parts else False
     if len(findings.problems) > before or tier is None:
@@ -238,7 +238,7 @@ def _max_pending(findings: Findings, node: Node, selectors: Mapping[str, str]) -
     return whole(findings, "max_pending", node, 1, MAX_USES)
 
 
-def _verified_on(findings: Findings, node: Node, selectors: Mapping[str, str]) -> VerifiedOn | None:
+def _parse_verified_on(findings: Findings, node: Node, selectors: Mapping[str, str]) -> VerifiedOn | None:
     if not Glob(selectors.get("kind") or "*").matches(Kind.DEPLOY):
         findings.problem(node, f"verified_on applies only to {Kind.DEPLOY}: give that kind a rule of its own")
     if not (node.mapping and node.pairs()):
@@ -278,19 +278,21 @@ def _selector(findings: Findings, name: str, node: Node) -> str:
     return value
 
 
-def _blocks(parts: Mapping[str, Node], findings: Findings) -> _Blocks:
+def _parse_limits_and_window(parts: Mapping[str, Node], findings: Findings) -> _Blocks:
     rate = blast = window = None
-    if "rate_limit" in parts and (figures := _limit(findings, "rate_limit", parts["rate_limit"], "max")):
+    if "rate_limit" in parts and (figures := _parse_limit(findings, "rate_limit", parts["rate_limit"], "max")):
         rate = RateLimit(max=figures[0], window_s=figures[1])
-    if "blast_radius" in parts and (figures := _limit(findings, "blast_radius", parts["blast_radius"], "max_targets")):
+    if "blast_radius" in parts and (
+        figures := _parse_limit(findings, "blast_radius", parts["blast_radius"], "max_targets")
+    ):
         blast = BlastRadius(max_targets=figures[0], window_s=figures[1])
     if "maintenance_window" in parts:
         window = read_window(parts["maintenance_window"], findings)
     return rate, blast, window
 
 
-def _limit(findings: Findings, name: str, node: Node, max_key: str) -> tuple[int, int] | None:
-    """The two figures of a limit block, `max_key` and window_s."""
+def _parse_limit(findings: Findings, name: str, node: Node, max_key: str) -> tuple[int, int] | None:
+    """Return a limit block's `max_key` and `window_s` values, or None if the block is invalid."""
     example = f"{{{max_key}: 3, window_s: 3600}}"
     if not node.mapping:
         if node.value is None or node.value is False:
@@ -312,7 +314,7 @@ def _limit(findings: Findings, name: str, node: Node, max_key: str) -> tuple[int
     return None if count is None or window_s is None else (count, window_s)
 
 
-def _options(node: Node | None, findings: Findings) -> Options:
+def _parse_options(node: Node | None, findings: Findings) -> Options:
     if node is None or not _is_mapping(findings, "options", node):
         return Options()
     values: dict[str, JsonValue] = {}

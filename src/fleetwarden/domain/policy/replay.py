@@ -85,7 +85,10 @@ class Replay:
         self._charged: set[tuple[str, str]] = set()  # the latest request needs no further slot when it is granted
 
     def decide(self, recorded: Mapping[str, JsonValue]) -> Ruling | None:
-        """The candidate's ruling, or None where the file does not decide: grants, freezes, stored overrides."""
+        """Decide a recorded request again under the candidate policy.
+
+        Return None if the file does not decide the request: grants, freezes, stored overrides.
+        """
         request = msgspec.structs.replace(
             request_of(recorded, {}),
             evidence=Evidence(facts=recorded["evidence"]),
@@ -124,15 +127,15 @@ class Replay:
             min_healthy=recorded.reason if code == "min_healthy" else "",
             irreversible="as recorded" if irreversible else "",
         )
-        ruling = self._every_kind(request, recorded, situation)
+        ruling = self._decide_with_effects(request, recorded, situation)
         if author is not None:
-            ruling = with_authors_ruling(ruling, self._every_kind(as_proposed, recorded, situation))
+            ruling = with_authors_ruling(ruling, self._decide_with_effects(as_proposed, recorded, situation))
         if ruling.allows:
             self._budgets.add(request, account, at)
         (self._charged.discard if ruling.verdict is Verdict.QUEUE_APPROVAL else self._charged.add)(key)
         return ruling
 
-    def _every_kind(self, request: ActionRequest, recorded: ActionDecision, situation: Situation) -> Ruling:
+    def _decide_with_effects(self, request: ActionRequest, recorded: ActionDecision, situation: Situation) -> Ruling:
         waives = frozenset({"window"} if request.break_glass else ())
         ruling = decide(self._policy, (), request, self._budgets, situation, recorded.at, waives=waives)
         for effect in _effects(request, recorded.numbers):

@@ -23,7 +23,7 @@ _ANYBODY = ActionRequest(kind="", target="", source=Source.OPERATOR, requested_b
 
 
 def representatives(rules: Sequence[Rule]) -> Iterator[ActionRequest]:
-    """Raises Refused if there are more than `CASES_MAX`."""
+    """Yield one request for each way in which the rules can match. Raise Refused if there are more than `CASES_MAX`."""
     cases = {(frozenset(range(len(rules))), ""): _ANYBODY}  # by the rules that match so far, and their own treatment
     for name, values, accepts in _selectors(rules):
         matching = {value: {n for n, rule in enumerate(rules) if accepts(rule, value)} for value in values}

@@ -82,14 +82,18 @@ class Rule:
         put = object.__setattr__  # the dataclass is frozen
         put(self, "kind_glob", Glob(self.kind))
         put(self, "target_glob", Glob(self.target))
-        put(self, "caller_glob", Glob(_folded(self.caller), sets=False) if self.caller else _ANY)
+        put(self, "caller_glob", Glob(_fold_if_email(self.caller), sets=False) if self.caller else _ANY)
         put(self, "team_glob", Glob(self.team) if self.team else _ANY)
         put(self, "selectors", sum(bool(getattr(self, name)) for name in SELECTORS))
-        put(self, "words", _describe(self))
+        put(self, "words", _describe_rule(self))
 
     @property
     def specificity(self) -> Specificity:
-        """Exact target, its literal characters, the same of the kind, number of selectors, caller, team."""
+        """The sort key for precedence: the more specific rule has the greater key.
+
+        It compares the target (exact or not, then its literal characters), the kind in the same way, the number of
+        selectors, the caller and the team.
+        """
         kind, target = self.kind_glob, self.target_glob
         caller, team = ((glob.exact, glob.literals) for glob in (self.caller_glob, self.team_glob))
         return target.exact, target.literals, kind.exact, kind.literals, self.selectors, caller, team
@@ -121,7 +125,7 @@ class Rule:
 
     def names(self, name: str) -> bool:
         """Whether `caller` matches this name of a token or person."""
-        return self.caller_glob.matches(name) or self.caller_glob.matches(_folded(name))
+        return self.caller_glob.matches(name) or self.caller_glob.matches(_fold_if_email(name))
 
     def matches(self, request: ActionRequest) -> bool:
         return (
@@ -147,7 +151,7 @@ class Rule:
             if value := getattr(self, name):
                 written[name] = value
         written["tier"] = self.tier.value
-        written |= _plain_blocks(self.rate_limit, self.blast_radius, self.window)
+        written |= _limits_and_window_as_json(self.rate_limit, self.blast_radius, self.window)
         if self.approvers is not None:
             written["approvers"] = approver_rules.plain(self.approvers)
         if self.verified_on is not None:
@@ -176,7 +180,7 @@ class Defaults:
         return SHIPPED_NAME if part in self.shipped else self.where
 
     def plain(self) -> dict[str, JsonValue]:
-        return {"tier": self.tier.value} | _plain_blocks(self.rate_limit, self.blast_radius, self.window)
+        return {"tier": self.tier.value} | _limits_and_window_as_json(self.rate_limit, self.blast_radius, self.window)
 
 
 class RuleIndex:
@@ -212,7 +216,7 @@ class RuleIndex:
         if exact is not None:
             lowest = exact.lowest(request, lowest)
         if lowest == none:  # an exact target beats every pattern
-            for bucket in self._patterns(request.target):
+            for bucket in self._pattern_buckets(request.target):
                 lowest = bucket.lowest(request, lowest)
         return self.rules[lowest] if lowest < none else None
 
@@ -222,16 +226,16 @@ class RuleIndex:
         exact = self._exact.get(request.target)
         if exact is not None:
             found.extend(exact.every(request))
-        for bucket in self._patterns(request.target):
+        for bucket in self._pattern_buckets(request.target):
             found.extend(bucket.every(request))
         return tuple(self.rules[rank] for rank in sorted(found))
 
     def for_target(self, target: str) -> Iterator[Rule]:
         """Yield the rules whose target pattern matches, whatever else they select, in no particular order."""
-        for bucket in filter(None, (self._exact.get(target), *self._patterns(target))):
+        for bucket in filter(None, (self._exact.get(target), *self._pattern_buckets(target))):
             yield from (rule for rule in bucket.rules() if rule.target_glob.matches(target))
 
-    def _patterns(self, target: str) -> Iterator[_Bucket]:
+    def _pattern_buckets(self, target: str) -> Iterator[_Bucket]:
         """Every bucket that can hold a pattern for `target`, each once."""
         size = len(target)
         for length in self._begin_lengths:
@@ -288,17 +292,17 @@ def ranked(rules: Iterable[Rule]) -> tuple[Rule, ...]:
 
 
 def best(rules: Sequence[Rule], request: ActionRequest) -> Rule | None:
-    """The deciding one of a few rules (overrides) that are not worth an index."""
+    """Return the deciding rule, if any, among rules too few to index, such as overrides."""
     matching = ranked(rule for rule in rules if rule.matches(request))
     return matching[0] if matching else None
 
 
-def _folded(name: str) -> str:
-    """E-mail addresses are compared without case."""
+def _fold_if_email(name: str) -> str:
+    """Fold the case of an e-mail address for comparison; leave any other name unchanged."""
     return fold(name) if "@" in name else name
 
 
-def _describe(rule: Rule) -> str:
+def _describe_rule(rule: Rule) -> str:
     parts = [f"{rule.kind} {rule.target}"]
     parts += [f"{name} {getattr(rule, name)}" for name in SELECTORS if getattr(rule, name)]
     parts.append(rule.tier.value)
@@ -319,7 +323,7 @@ def _describe(rule: Rule) -> str:
     return ", ".join(parts)
 
 
-def _plain_blocks(
+def _limits_and_window_as_json(
     rate: RateLimit | None, blast: BlastRadius | None, window: MaintenanceWindow | None
 ) -> dict[str, JsonValue]:
     blocks: dict[str, JsonValue] = {}

@@ -30,7 +30,11 @@ class Loosening(NamedTuple):
 
 
 class _Order(NamedTuple):
-    """`implies(new, old)`: whatever meets the condition `new` also meets `old`. It is moot from the tier `moot_at`."""
+    """How to compare the strictness of two values of a policy condition.
+
+    `implies(new, old)` is true if whatever meets `new` also meets `old`. The condition is irrelevant from the tier
+    `moot_at` on.
+    """
 
     implies: Callable[[Any, Any], bool]
     words: Callable[[Any], str] = str
@@ -47,7 +51,7 @@ def _limit_words(limit: Limit) -> str:
 
 
 def _quorum_implies(new: tuple[str, Needed], old: tuple[str, Needed]) -> bool:
-    """Each is a service's owner with one quorum."""
+    """Whether meeting the `new` quorum also meets `old`. Each is paired with the service's owner."""
     (owner, needed), (old_owner, was_needed) = new, old
     has_same_teams = not was_needed.teams or (bool(needed.teams) and set(needed.teams) <= set(was_needed.teams))
     is_as_strict = not was_needed.nobody and needed.count >= was_needed.count and has_same_teams
@@ -93,14 +97,14 @@ def loosenings(current: Policy, candidate: Policy, owners: Collection[str] = ())
     `owners` are the teams that own a service, since those approve where a rule names no team.
     """
     rules = (*current.rules, *candidate.rules)
-    found = [*_of_options(current.options, candidate), *_freed_budgets(current, candidate)]
+    found = [*_option_loosenings(current.options, candidate), *_freed_budgets(current, candidate)]
     for request in representatives(rules):
-        found += _of_request(current, candidate, request, sorted({"", *owners}))
+        found += _request_loosenings(current, candidate, request, sorted({"", *owners}))
     first_of_each = {each[:4]: each for each in reversed(found)}
     return list(reversed(first_of_each.values()))
 
 
-def _of_options(current: Options, candidate: Policy) -> Iterator[Loosening]:
+def _option_loosenings(current: Options, candidate: Policy) -> Iterator[Loosening]:
     for name in Options.__struct_fields__:
         old, new = getattr(current, name), getattr(candidate.options, name)
         is_as_strict = OPTIONS[name](new, old) if name in OPTIONS else new == old
@@ -122,7 +126,9 @@ def _budget_words(account: str, request: ActionRequest) -> str:
     return "shared" if not account else "the person's own" if account == request.requested_by else "the token's own"
 
 
-def _of_request(current: Policy, candidate: Policy, request: ActionRequest, owners: list[str]) -> Iterator[Loosening]:
+def _request_loosenings(
+    current: Policy, candidate: Policy, request: ActionRequest, owners: list[str]
+) -> Iterator[Loosening]:
     (_, before), (where, after) = (_conditions(policy, request, owners) for policy in (current, candidate))
     [old_tier], [tier] = before["tier"], after["tier"]
     for key, order in ORDER.items():

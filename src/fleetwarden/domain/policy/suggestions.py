@@ -86,27 +86,29 @@ class _Advisor:
             if tier in (Tier.AUTO, Tier.AUTO_NOTIFY):
                 if self._failed_unattended(key):
                     yield self._tightened(key)
-            elif tally.queued and (obstacle := self._obstacle(key, tier)):
-                yield self._finding("keep", key, [key], reason=obstacle)
+            elif tally.queued and (obstacle := self._obstacle_to_loosening(key, tier)):
+                yield self._build_finding("keep", key, [key], reason=obstacle)
             elif tally.queued:
                 prefix = key.target[: key.target.rfind("-") + 1]
                 families[key._replace(target=prefix), present].append(key)
         for (family, _), keys in families.items():
             pooled = (
-                self._loosened(family._replace(target=f"{family.target}*"), keys) if self._pools(family, keys) else None
+                self._consider_loosening(family._replace(target=f"{family.target}*"), keys)
+                if self._pools(family, keys)
+                else None
             )
-            yield from [pooled] if pooled and pooled.rule else (self._loosened(key, [key]) for key in keys)
+            yield from [pooled] if pooled and pooled.rule else (self._consider_loosening(key, [key]) for key in keys)
 
     def _present(self, key: Selection) -> Rule | None:
         return deciding_rule(self._policy, self._overrides, self._record.tallies[key].request)
 
-    def _binding(self, key: Selection) -> list[Rule]:
-        """The deciding rule, the caller's others, and the general rule that they inherit from."""
+    def _binding_rules(self, key: Selection) -> list[Rule]:
+        """Return the deciding rule, the caller's other rules, and the general rule that they inherit from."""
         request = self._record.tallies[key].request
         own = caller_rules(self._policy, self._overrides, request).rules
         return list(filter(None, (self._present(key), *own, general_rule(self._policy, (), request))))
 
-    def _obstacle(self, key: Selection, tier: Tier) -> str:
+    def _obstacle_to_loosening(self, key: Selection, tier: Tier) -> str:
         """Why no amount of approvals would loosen these requests, or ""."""
         tally, present = self._record.tallies[key], self._present(key)
         request, pair = tally.request, (key.kind, key.target)
@@ -115,7 +117,9 @@ class _Advisor:
             if rule.matches(request) and STRICTNESS[rule.tier] >= STRICTNESS[Tier.APPROVAL_REQUIRED]:
                 return f"the rule at {rule.where} is final"
         approvers = caller_approvers(self._policy, self._overrides, request)
-        approvers = approvers or next((rule.approvers for rule in self._binding(key) if rule.approvers), Approvers())
+        approvers = approvers or next(
+            (rule.approvers for rule in self._binding_rules(key) if rule.approvers), Approvers()
+        )
         quorum = sum(block.count for block in (approvers, *approvers.also))
         obstacles = (
             (tier is Tier.FORBIDDEN, "it is forbidden"),
@@ -146,47 +150,47 @@ class _Advisor:
             for rule in self._policy.rules
         )
 
-    def _loosened(self, selection: Selection, keys: Sequence[Selection]) -> Finding:
+    def _consider_loosening(self, selection: Selection, keys: Sequence[Selection]) -> Finding:
         healthy = sum(self._record.tallies[key].approved.healthy for key in keys)
         if healthy < APPROVALS_MIN:
             reason = f"too little evidence: {healthy} of the {APPROVALS_MIN} healthy results that are needed"
-            return self._finding("keep", selection, keys, reason=reason)
-        rule = self._rule(selection, keys[0], Tier.AUTO_NOTIFY)
+            return self._build_finding("keep", selection, keys, reason=reason)
+        rule = self._build_rule(selection, keys[0], Tier.AUTO_NOTIFY)
         rate = rule.rate_limit or self._policy.defaults.rate_limit
         if rate.window_s == WINDOW_S:
             peak = max(self._record.peak_rate[key.kind, key.target] for key in keys)
             rate = RateLimit(max=min(rate.max, RATE_HEADROOM * peak), window_s=WINDOW_S)
         observed = BlastRadius(max_targets=self._record.peak_targets[selection.kind], window_s=WINDOW_S)
         rule = replace(rule, rate_limit=rate, blast_radius=rule.blast_radius or observed)
-        return self._proposal("loosen", selection, keys, rule)
+        return self._propose_rule("loosen", selection, keys, rule)
 
     def _tightened(self, key: Selection) -> Finding:
-        return self._proposal("tighten", key, [key], self._rule(key, key, Tier.APPROVAL_REQUIRED))
+        return self._propose_rule("tighten", key, [key], self._build_rule(key, key, Tier.APPROVAL_REQUIRED))
 
-    def _proposal(self, change: Change, selection: Selection, keys: Sequence[Selection], rule: Rule) -> Finding:
-        """The finding with its rule, or without if a rule in force would outrank that."""
+    def _propose_rule(self, change: Change, selection: Selection, keys: Sequence[Selection], rule: Rule) -> Finding:
+        """Return a finding that proposes `rule`, or that says why the rule cannot be added."""
         caller = selection.caller
         others = self._tokens_of[caller] - {"", caller, f"{SIGN_IN_PREFIX}{caller}"} if caller else set()
         if others and change == "loosen":  # the token has its person's name, which a rule cannot tell apart
             reason = f"a rule for {caller} would also match that person's token {min(others)}"
-            return self._finding("keep", selection, keys, reason=reason)
+            return self._build_finding("keep", selection, keys, reason=reason)
         present = self._present(keys[0])
-        if caller and present is not None and present.team and self._outranking(rule, keys):
+        if caller and present is not None and present.team and self._outranking_rule(rule, keys):
             rule = replace(rule, team=present.team)  # an exception to a prohibition must name its team
-        stronger = self._outranking(rule, keys)
+        stronger = self._outranking_rule(rule, keys)
         if stronger is None:
-            return self._finding(change, selection, keys, rule=rule)
+            return self._build_finding(change, selection, keys, rule=rule)
         reason = f"no added rule outranks {stronger.where}: change its tier to {rule.tier.value}"
-        return self._finding(change, selection, keys, reason=reason)
+        return self._build_finding(change, selection, keys, reason=reason)
 
-    def _outranking(self, rule: Rule, keys: Sequence[Selection]) -> Rule | None:
-        """A rule that would still decide one of these requests, at another tier, after this one is added."""
+    def _outranking_rule(self, rule: Rule, keys: Sequence[Selection]) -> Rule | None:
+        """Return a rule that would still decide one of these requests at another tier once `rule` is added."""
         patched = replace(self._policy, rules=(*self._policy.rules, rule))
         deciding = (deciding_rule(patched, self._overrides, self._record.tallies[key].request) for key in keys)
         return next((each for each in deciding if each is not None and each.tier is not rule.tier), None)
 
-    def _rule(self, selection: Selection, example: Selection, tier: Tier) -> Rule:
-        present, rules = self._present(example) or Rule(tier=tier), self._binding(example)
+    def _build_rule(self, selection: Selection, example: Selection, tier: Tier) -> Rule:
+        present, rules = self._present(example) or Rule(tier=tier), self._binding_rules(example)
         rates, blasts = (rule.rate_limit for rule in rules), (rule.blast_radius for rule in rules)
         windows = (rule.window for rule in rules if tier is not Tier.APPROVAL_REQUIRED)
         return Rule(
@@ -205,7 +209,7 @@ class _Advisor:
             verified_on=present.verified_on if selection.kind == Kind.DEPLOY else None,
         )
 
-    def _finding(
+    def _build_finding(
         self,
         change: Change,
         selection: Selection,

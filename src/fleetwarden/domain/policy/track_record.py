@@ -49,7 +49,11 @@ class Selection(NamedTuple):
 
 @dataclass(slots=True)
 class Outcomes:
-    """`failed` counts actions that failed, failed their watch or were reversed. The rest have no known result."""
+    """Counts of actions by result.
+
+    `failed` counts actions that failed, failed their watch or were reversed. Actions that are neither healthy nor
+    failed have no known result.
+    """
 
     count: int = 0
     healthy: int = 0
@@ -78,7 +82,7 @@ class _Change:
     failed_repairs: list[Outcomes] = field(default_factory=list)  # since a deploy that seemed healthy
 
     def mark_failed(self) -> None:
-        """Count this action as failed. The repairs that failed after it no longer count, since it was their cause."""
+        """Count this action as failed, and stop counting the repair failures that it caused."""
         if self.result == "healthy":
             self.outcomes.healthy -= 1
         if self.result != "failed":
@@ -118,15 +122,15 @@ class TrackRecord:
             self.irreversible.add((request.kind, request.target))
         if request.dry_run or request.break_glass:
             return
-        tally = self._tally(request)
+        tally = self._update_tally(request)
         tally.queued += queued
         if not queued and result.action != "abandoned":
-            self._count(result, tally.automatic)
+            self._count_outcome(result, tally.automatic)
         elif result.approved_at is not None and result.approval in ("granted", "closed"):
             tally.waited += max(0, result.approved_at - decision.at)
-            self._count(result, tally.approved)
+            self._count_outcome(result, tally.approved)
 
-    def _tally(self, request: ActionRequest) -> Tally:
+    def _update_tally(self, request: ActionRequest) -> Tally:
         caller = (request.token.removesuffix(OLD_SECRET) or request.requested_by) if request.is_manual else ""
         key = Selection(
             request.kind, request.target, request.source, request.direction, request.group, request.substrate, caller
@@ -136,7 +140,7 @@ class TrackRecord:
         tally.request = request
         return tally
 
-    def _count(self, result: DecisionResult, outcomes: Outcomes) -> None:
+    def _count_outcome(self, result: DecisionResult, outcomes: Outcomes) -> None:
         request, at = result.decision.request, result.decision.at
         outcomes.count += 1
         if result.action in ("", "abandoned"):
@@ -190,7 +194,10 @@ _BUILT_IN_TIER = ("tier", BUILT_IN)  # an approval that no rule can waive
 
 
 def _reverses(later: ActionRequest, earlier: ActionRequest) -> bool:
-    """A rollback reverses a deploy. Another person or a watch reverses a count by moving it the other way."""
+    """Whether `later` undoes `earlier`.
+
+    A rollback reverses a deploy. Another person or a watch reverses a count by moving it the other way.
+    """
     if later.kind == Kind.ROLLBACK:
         return earlier.kind == Kind.DEPLOY
     corrects = later.source == Source.DEPLOY_WATCH or (later.is_manual and later.asked_by != earlier.asked_by)

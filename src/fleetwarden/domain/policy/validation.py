@@ -93,11 +93,11 @@ def _params_problem(request: ActionRequest) -> str | None:
     for name, value in params.items():
         typed = table.get(name)
         if typed is None:
-            return _unknown_param(request.kind, str(name), table)
+            return _unknown_param_problem(request.kind, str(name), table)
         problem = typed(value)
         if problem:
             return f"param {name!r} of {request.kind} {problem}"
-    return _missing_param(request)
+    return _missing_param_problem(request)
 
 
 def _as_given(value: object) -> object:
@@ -105,7 +105,7 @@ def _as_given(value: object) -> object:
     return value
 
 
-def _unknown_param(kind: str, name: str, table: Mapping[str, _TypeCheck]) -> str:
+def _unknown_param_problem(kind: str, name: str, table: Mapping[str, _TypeCheck]) -> str:
     if not table:
         return f"{kind} takes no params, {name!r} was given"
     close = get_close_matches(name, table, n=1)
@@ -113,7 +113,7 @@ def _unknown_param(kind: str, name: str, table: Mapping[str, _TypeCheck]) -> str
     return f"{kind} has no param {name!r} ({hint})"
 
 
-def _missing_param(request: ActionRequest) -> str | None:
+def _missing_param_problem(request: ActionRequest) -> str | None:
     kind, params = request.kind, request.params
     if kind == _SCALE and "replicas" not in params:
         return "scale_service needs the param 'replicas', a whole number of at least 0"
@@ -122,7 +122,7 @@ def _missing_param(request: ActionRequest) -> str | None:
     return None
 
 
-def _whole(low: int, high: int) -> _TypeCheck:
+def _whole_number_check(low: int, high: int) -> _TypeCheck:
     def problem(value: JsonValue) -> str | None:
         if type(value) is int and low <= value <= high:  # exact type check, to reject bool
             return None
@@ -145,7 +145,7 @@ def replica_param(replica_id: str) -> int | str:
 
 def _replica(value: JsonValue) -> str | None:
     opaque = isinstance(value, str) and replica_param(value) == value
-    return _text(value) if opaque else _whole(0, MAX_REPLICA_INDEX)(value)
+    return _text(value) if opaque else _whole_number_check(0, MAX_REPLICA_INDEX)(value)
 
 
 def _number(value: JsonValue) -> str | None:
@@ -167,7 +167,7 @@ def _shown(value: JsonValue) -> str:
     return text if len(text) <= 60 else f"{type(value).__name__} of {len(text)} characters"
 
 
-_COUNT = _whole(0, MAX_REPLICAS)
+_COUNT = _whole_number_check(0, MAX_REPLICAS)
 # Irreversible kinds. No built-in kind is, but a deploy can be marked irreversible through its version.
 IRREVERSIBLE_KINDS: frozenset[str] = frozenset()
 # Parameters per kind. Unlisted kinds have free-form parameters.
@@ -175,7 +175,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
     Kind.RESTART: {"replica": _replica, "definition": _text},
     Kind.SCALE: {
         "replicas": _COUNT,
-        FOR_S: _whole(1, OVERRIDE_MAX_S),
+        FOR_S: _whole_number_check(1, OVERRIDE_MAX_S),
         "from_replicas": _COUNT,
         "direction": _direction,
         "signal": _text,
@@ -183,7 +183,7 @@ _PARAMS: Mapping[str, Mapping[str, _TypeCheck]] = {
         "target": _number,
     },
     Kind.STOP: {},
-    Kind.START: {"replicas": _whole(1, MAX_REPLICAS), "as_before": _flag},
+    Kind.START: {"replicas": _whole_number_check(1, MAX_REPLICAS), "as_before": _flag},
     Kind.DEPLOY: {"version": _text, "image": _text, "irreversible": _flag},
     Kind.ROLLBACK: {"version": _text, "definition": _text, "snapshot": _text, "copy": _flag},
 }

@@ -63,7 +63,7 @@ def _decided(facts: Facts) -> Protection:
     copied = {each.name for each in servers.places if each.paths}
     return Protection(
         places=tuple({each.name: each for each in places}.values()),
-        companions=tuple(_companions(stopping, copied)),
+        companions=tuple(_as_companions(stopping, copied)),
         uncopied=facts.uncopied,
         backs_up=facts.backs_up,
     )
@@ -122,8 +122,8 @@ def _is_host_tree(facts: Facts, mount: Mount) -> bool:
     return bool(facts.host.projects_in(mount.source) - {own_folder, mount.source}) and not is_in_own_project
 
 
-def _companions(stopping: Sequence[Workload], copied: Collection[str]) -> Iterator[Companion]:
-    """`copied` names the places of the servers whose data the snapshot has."""
+def _as_companions(stopping: Sequence[Workload], copied: Collection[str]) -> Iterator[Companion]:
+    """Yield a companion for each stopping service. `copied` names the server places in the snapshot."""
     for service, each in sorted({each.service: each for each in stopping}.items()):
         yield Companion(
             service=service,

@@ -8,8 +8,9 @@ from fleetwarden.domain.records import Record
 
 
 class Facts(Record):
-    """`own` is a container of the service, and `members` are all that its update replaces, with that one.
+    """The inputs to the decision on one service's protection.
 
+    `own` is a container of the service, and `members` are all containers that its update replaces, including `own`.
     Without `examined` and `aliases`, the decision rests on configuration alone, as it does before an update begins.
     """
 

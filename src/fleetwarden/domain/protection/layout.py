@@ -108,9 +108,9 @@ class Host:
         self._mounted = defaultdict[str, list[tuple[Workload, Mount]]](list)  # by each folder around the source
         self._project_folders = defaultdict[str, set[str]](set)  # likewise
         for each in self.by_id.values():
-            self._index(each)
+            self._index_workload(each)
 
-    def _index(self, workload: Workload) -> None:
+    def _index_workload(self, workload: Workload) -> None:
         if workload.project:
             self._projects[workload.project].append(workload)
         keys = (self._by_alias, workload.aliases), (self._by_word, workload.words), (self._joining, workload.joins)

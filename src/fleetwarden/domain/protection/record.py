@@ -61,7 +61,10 @@ class Cause(StrEnum):
 
 
 class _Rule(NamedTuple):
-    """`{detail}` stands for the place's detail, and `{path}` for its path."""
+    """The treatment of a place, with templates for its explanation and remedy.
+
+    In the templates, `{detail}` stands for the place's detail and `{path}` for its path.
+    """
 
     treatment: Treatment
     why: str
@@ -250,9 +253,9 @@ class Protection(Record, omit_defaults=True):
                 found.append(replace(place(each.name), found=True))
             elif each.is_gap or each.treatment is Treatment.LISTED or each.name not in known:
                 found.append(each)
-        return self if self.uncopied in _ANSWERED else self._without_servers(found, examined).with_places(found)
+        return self if self.uncopied in _ANSWERED else self._without_unfit_servers(found, examined).with_places(found)
 
-    def _without_servers(self, found: Iterable[Place], examined: Protection) -> Protection:
+    def _without_unfit_servers(self, found: Iterable[Place], examined: Protection) -> Protection:
         """Leave out the servers that an examination has found unfit for a copy, and what would stop only for them."""
         unfit = {each.name for each in found if each.is_server and each.is_gap}
         if unfit.isdisjoint(map(server_name, self.servers)):

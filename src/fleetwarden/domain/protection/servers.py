@@ -42,7 +42,7 @@ class Servers:
 
     def _linked(self) -> list[Workload]:
         """Return the services that a member depends on, names or is connected to."""
-        found = [each for user in self._users for each in (*self._configured(user), *self._contacts(user))]
+        found = [each for user in self._users for each in (*self._configured_dependencies(user), *self._contacts(user))]
         found += [each for each in self._project if each.service in self._facts.known_servers]
         services = (each for each in found if each.role is Role.SERVICE and each not in self._members)
         return list({each.id: each for each in services}.values())
@@ -63,7 +63,7 @@ class Servers:
         others = (each for each in self._host.reaching(server) if each.role is Role.SERVICE)
         return all(each in self._members or each.looks_like_server or each.is_proxy for each in others)
 
-    def _configured(self, user: Workload) -> list[Workload]:
+    def _configured_dependencies(self, user: Workload) -> list[Workload]:
         needed = (each for each in self._project if each.service in user.depends_on)
         named = [*needed, *self._host.named_by(user)]
         if any(name in _THE_HOST for name in user.database_hosts if self._reaches_host(user, name)):
@@ -105,17 +105,17 @@ class Servers:
                 is_known = bool(self._host.resolved(name, user)) or name in user.aliases
                 is_own_port = name in _THE_HOST and has_published_server
                 if self._reaches_host(user, name) and not (is_known or is_own_port):
-                    yield self._uncopied(server_name(name), Cause.ELSEWHERE)
+                    yield self._uncopied_place(server_name(name), Cause.ELSEWHERE)
             if not self._servers:
                 for variable in user.indirect_addresses:
-                    yield self._uncopied(server_name(f"in {variable}"), Cause.ELSEWHERE)
+                    yield self._uncopied_place(server_name(f"in {variable}"), Cause.ELSEWHERE)
         is_configured = any(not self._host.resolved(name, user) for user in self._users for name in user.database_hosts)
         for user in () if is_configured else self._users:  # the address of a named host would only ask again
             for address in self._examination(user).servers:
-                yield replace(self._uncopied(server_name(address), Cause.ELSEWHERE), found=True)
+                yield replace(self._uncopied_place(server_name(address), Cause.ELSEWHERE), found=True)
 
-    def _uncopied(self, name: str, why: Cause, detail: str = "") -> Place:
-        """A setting that switches the copies off explains it best, and answers the question."""
+    def _uncopied_place(self, name: str, why: Cause, detail: str = "") -> Place:
+        """Return a place that gets no copy. A setting that switches copies off replaces `why` as the cause."""
         answer = self._facts.uncopied
         return place(name, answer) if answer in (Cause.SWITCHED_OFF, Cause.REVERSIBLE) else place(name, why, detail)
 
@@ -125,18 +125,18 @@ class Servers:
         """Decide on one server. If it is copied, add it and its other users in the application to the companions."""
         name = self._name_of(server)
         if not self._is_own(server):
-            return self._uncopied(name, Cause.ELSEWHERE)
+            return self._uncopied_place(name, Cause.ELSEWHERE)
         if why := self._obstacle(server):
-            return self._uncopied(name, why)
+            return self._uncopied_place(name, why)
         seen, others = self._examination(server), self._other_users(server)
         if outsider := next((each for each in others if not self._may_accompany(each)), None):
-            return self._uncopied(name, Cause.OTHER_USER, outsider.name)
+            return self._uncopied_place(name, Cause.OTHER_USER, outsider.name)
         if seen.clients and not any(each.in_host_network for each in self._members):
-            return self._uncopied(name, Cause.OTHER_USER, f"a client at {seen.clients[0]}")
+            return self._uncopied_place(name, Cause.OTHER_USER, f"a client at {seen.clients[0]}")
         if seen.databases > 1:
-            return self._uncopied(name, Cause.SEVERAL_DATABASES)
+            return self._uncopied_place(name, Cause.SEVERAL_DATABASES)
         if seen.failure:
-            return self._uncopied(name, Cause.UNEXAMINED, seen.failure)
+            return self._uncopied_place(name, Cause.UNEXAMINED, seen.failure)
         self.companions += [server, *(each for each in others if each not in self._servers)]
         folders = {each.source: each.destination for each in server.mounts if not names.is_host_tree(each.source)}
         paths = tuple(f"{COMPANION_PREFIX}{server.service}{each}" for each in sorted(folders.values()))
@@ -206,6 +206,6 @@ class Servers:
         return any(same_id) or any(same_tag(each.image, other.image) for each in self._members)
 
     def sharing_folders(self, candidates: Sequence[Workload]) -> list[Workload]:
-        """Return those of these writers of the members' folders that run a member's image, and so stop with them."""
+        """Return the writers to the members' folders that run a member's image, and so stop with the members."""
         services = (each for each in candidates if each.role is Role.SERVICE)
         return [each for each in services if self.has_image_of_member(each) and self._may_accompany(each)]

@@ -42,10 +42,10 @@ def next_try_at(streak: Streak, interval_s: float) -> Micros:
 
 
 def rationed_until(budget: RateUse, delay_s: float) -> Micros:
-    """When a repair that keeps failing may use its rate limit again. `delay_s` is its backoff.
+    """Return when a repair that keeps failing may use its rate limit again.
 
-    The first retry is prompt, and the last attempt waits for the longest backoff. Once the backoff has levelled off,
-    the remaining attempts are spread over the time until the limit frees another.
+    `delay_s` is the repair's backoff. The first retry is prompt, and the last attempt waits for the longest backoff.
+    Once the backoff has levelled off, the remaining attempts are spread over the time until the limit frees another.
     """
     left = budget.limit.max - budget.used
     if left <= 0 or budget.used < PROMPT_ATTEMPTS:

@@ -109,13 +109,13 @@ def _cycles(needs: Mapping[str, Sequence[str]]) -> list[list[str]]:
             if work:
                 low[work[-1][0]] = min(low[work[-1][0]], low[name])
             if low[name] == order[name]:
-                component = _unwound(stack, on_stack, name)
+                component = _pop_component(stack, on_stack, name)
                 if len(component) > 1 or name in needs[name]:
                     found.append(component)
     return found
 
 
-def _unwound(stack: list[str], on_stack: set[str], name: str) -> list[str]:
+def _pop_component(stack: list[str], on_stack: set[str], name: str) -> list[str]:
     component = []
     while True:
         member = stack.pop()
@@ -149,7 +149,7 @@ def _describe_cycle(way: Sequence[str]) -> str:
 
 
 def repairs(records: Iterable[OutboxRecord]) -> dict[str, OutboxRecord]:
-    """The services that are under repair, by their open records."""
+    """Map each service that is under repair to the open record of that repair."""
     return {
         record.request.target: record
         for record in records
@@ -195,7 +195,10 @@ def holds_up(
 
 
 def _may_stop_running_replica(restart: ActionRequest, observed: ObservedService) -> bool:
-    """If one replica has exited, its own restart goes first, but the restart of the service also stops the others."""
+    """Whether the restart may stop a replica that is still running.
+
+    If one replica has exited, its own restart goes first, but the restart of the service also stops the others.
+    """
     return observed.existing >= observed.total or (observed.existing > 0 and "replica" not in restart.params)
 
 
@@ -229,7 +232,7 @@ def _reconnects_until(dependant: ObservedService, dependency: ObservedService) -
 
 
 def dependants_to_stop(fleet: Mapping[str, Service], seen: Mapping[str, ObservedService]) -> dict[str, str]:
-    """By dependency: a dependant that is declared stopped and still runs, and so has to stop first."""
+    """Map each dependency to a dependant that must stop first: it is declared stopped but still runs."""
     return {
         name: service.name
         for service in fleet.values()

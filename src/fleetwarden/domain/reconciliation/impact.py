@@ -61,7 +61,7 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
     copies = restores or (wants_copy and _takes_snapshot(service, observed))
     if kind in (Kind.START, Kind.SCALE):
         count = given if type(given := params.get("replicas")) is int else service.replicas
-        change, fewest = _resize(count, kind, observed)
+        change, fewest = _resize_impact(count, kind, observed)
         notes = notes if kind == Kind.START or count < observed.total else []
     else:
         chosen = [each for each in observed.instances if str(params.get("replica", each.id)) == each.id]
@@ -87,14 +87,16 @@ def with_impact(request: ActionRequest, service: Service, observed: ObservedServ
             change, notes = "it has no replicas, so none is touched", []
         notes[:0] = filter(None, [_definition_change(request, service, observed, chosen)])
     notes += cut_notes(request, observed)
-    summary = "; ".join(filter(None, [change, _availability(fewest, observed, stops_ready=stops_ready), *notes]))
+    summary = "; ".join(
+        filter(None, [change, _describe_availability(fewest, observed, stops_ready=stops_ready), *notes])
+    )
     fact = {"summary": summary, "replicas": touched[:LISTED_MAX], "fewest_ready": fewest, "notes": notes}
     if copies:
         companions = observed.protection.companions if observed.protection else ()
         fact |= {COPIES: True, COMPANIONS: json.decode(json.encode(companions))}
     if kind == Kind.DEPLOY and copies and observed.protection and observed.protection.may_stop:
         fact[MAY_STOP] = list(observed.protection.may_stop)
-    if kind == Kind.DEPLOY and (data := _data_in_deploy(service, observed)):
+    if kind == Kind.DEPLOY and (data := _describe_deploy_data_impact(service, observed)):
         fact["data"] = data
     if kind in ROLLOUTS and observed.synced_by:
         fact["lasts"] = undone_by_sync(observed.synced_by)
@@ -108,7 +110,7 @@ def with_note(request: ActionRequest, note: str) -> ActionRequest:
     return replace(request, evidence=replace(request.evidence, facts={**request.evidence.facts, FACT: fact}))
 
 
-def _data_in_deploy(service: Service, observed: ObservedService) -> str:
+def _describe_deploy_data_impact(service: Service, observed: ObservedService) -> str:
     effects = observed.side_effects.get(Kind.DEPLOY, ())
     backs_up, job = (
         BACKS_UP in effects,
@@ -148,7 +150,7 @@ def _definition_change(
     return "it applies the edited definition" if edited else ""
 
 
-def _resize(count: int, kind: str, observed: ObservedService) -> tuple[str, int | None]:
+def _resize_impact(count: int, kind: str, observed: ObservedService) -> tuple[str, int | None]:
     if kind == Kind.START:
         return f"starts {_replicas(max(0, count - observed.existing))}", observed.ready
     removed = observed.total - count
@@ -158,7 +160,7 @@ def _resize(count: int, kind: str, observed: ObservedService) -> tuple[str, int 
     return f"removes {_replicas(removed)}", fewest if fewest > 0 else None if count else 0
 
 
-def _availability(fewest: int | None, observed: ObservedService, *, stops_ready: bool) -> str:
+def _describe_availability(fewest: int | None, observed: ObservedService, *, stops_ready: bool) -> str:
     if not observed.ready or fewest is None:
         return ""
     if fewest >= observed.ready and not stops_ready:

@@ -88,10 +88,13 @@ def identity(service: Service, observed: ObservedService | None = None) -> Mappi
 
 
 def converge(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
-    """Plan the service's next action. Held drift is part of the desired state, so it holds only its own field."""
-    need = _next(service, observed)
+    """Plan the service's next action, or say why none is needed or possible.
+
+    Held drift is part of the desired state, so it pins only its own field.
+    """
+    need = _plan_next_action(service, observed)
     if isinstance(need, PlannedAction) and observed is not None and _interrupts_start(need, observed):
-        need = _starting(observed)
+        need = _wait_for_start(observed)
     if service.paused and isinstance(need, NoAction) and need.code not in ("observe_only", "incurable"):
         return NoAction(code="foreign_paused", reason=service.paused)
     return need
@@ -106,7 +109,7 @@ def _interrupts_start(need: PlannedAction | ActionRequest, observed: ObservedSer
     return replaces_all and bool(starting)
 
 
-def _next(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
+def _plan_next_action(service: Service, observed: ObservedService | None) -> PlannedAction | NoAction:
     if service.mode is Mode.OBSERVE:
         return NoAction(code="observe_only", reason="mode is observe, so no action is taken")
     if observed is None:
@@ -116,9 +119,9 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
         return NoAction(code=code, reason=f"its state is unknown{_because(observed)}, so no action is taken")
     service = revisions.as_rebuilt(service, observed)
     if service.desired is DesiredState.STOPPED:
-        return _towards_stopped(service, observed)
+        return _plan_stop(service, observed)
     if availability is Availability.NOT_STARTED:
-        return _towards_started(service, observed)
+        return _plan_start(service, observed)
     bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
     curable = not bad or not all(replica.incurable for replica in bad)  # otherwise the count need not wait
     stays_down = all(replica.incurable or replica.left_exited for replica in bad)
@@ -128,12 +131,12 @@ def _next(service: Service, observed: ObservedService | None) -> PlannedAction |
     if fix_forward and (differs := versions.differing(service, observed)) is not None:
         return _rollout(service, differs)  # a restart would only bring the failing version back
     if observed.status is ServiceStatus.DOWN and curable and not (bad and service.replicas == 0):
-        return _repair(service, observed, bad)
+        return _plan_repair(service, observed, bad)
     if observed.total != service.replicas and not service.count_as_found:
         return _count(service, observed, bad)
     if bad:
-        return _repair(service, observed, bad)
-    return _at_rest(service, observed)
+        return _plan_repair(service, observed, bad)
+    return _plan_when_none_down(service, observed)
 
 
 def _have_failed(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> bool:
@@ -142,7 +145,7 @@ def _have_failed(service: Service, observed: ObservedService, bad: list[Observed
     return bool(bad) and all(failed) and service.version not in versions.running(observed)
 
 
-def _towards_stopped(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
+def _plan_stop(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     origin = service.state_origin
     if observed.existing > 0 and _is_stop_enforced(service):
         if (reason := not_ours(service, Kind.STOP)) is not None:
@@ -167,7 +170,7 @@ def _is_stop_enforced(service: Service) -> bool:
     return drift is None or (drift is Drift.ADOPTED and not service.count_as_found)
 
 
-def _towards_started(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
+def _plan_start(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     if service.replicas == 0:
         return _settled(service, "scaled_to_zero", "0 replicas, none started", service.count_origin)
     if is_stopped_by_hand(service, observed) and service.state_origin is None:
@@ -197,7 +200,7 @@ def start_count(service: Service, observed: ObservedService) -> int:
     return (observed.stopped_from or observed.total or service.replicas) if service.count_as_found else service.replicas
 
 
-def _repair(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
+def _plan_repair(service: Service, observed: ObservedService, bad: list[ObservedInstance]) -> PlannedAction | NoAction:
     if service.replicas == 0 and observed.total == 0:
         return NoAction(code="scaled_to_zero", reason="0 replicas declared, none running")
     if bad and not (bad := [replica for replica in bad if not replica.incurable]):
@@ -209,7 +212,7 @@ def _repair(service: Service, observed: ObservedService, bad: list[ObservedInsta
         return NoAction(code="self_healing", reason=reason)
     singly = service.capabilities.async_rollout and service.capabilities.replica_restart  # or else it is a rollout
     if len(bad) == 1 or (bad and (singly or observed.stepping or len(bad) < len(observed.instances))):
-        return _restart(service, bad[0])
+        return _plan_restart(service, bad[0])
     return PlannedAction(kind=Kind.RESTART, params={}, reason=f"{service.name} is down{_because(observed)}")
 
 
@@ -220,8 +223,8 @@ def _incurable(observed: ObservedService) -> NoAction:
     return NoAction(code="incurable", reason=reason)
 
 
-def _restart(service: Service, replica: ObservedInstance) -> PlannedAction:
-    """Restart one replica, or the whole service if the substrate cannot address it."""
+def _plan_restart(service: Service, replica: ObservedInstance) -> PlannedAction:
+    """Plan the restart of one replica, or of the whole service if the substrate cannot address replicas."""
     params: dict[str, JsonValue] = {}
     if service.capabilities.replica_restart:
         params["replica"] = replica_param(replica.id)
@@ -236,9 +239,9 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
     origin = service.count_origin
     if service.scaling is not None and origin is None:
         if bad:
-            return _repair(service, observed, bad)
+            return _plan_repair(service, observed, bad)
         if versions.differing(service, observed) is not None:
-            return _at_rest(service, observed)  # the files control the version but not the count
+            return _plan_when_none_down(service, observed)  # the files control the version but not the count
         owner = service.scaling.controller_mode
         if owner != "native":
             return NoAction(code="count_not_ours", reason=f"its count is managed by {owner}, not by this plane")
@@ -253,8 +256,11 @@ def _count(service: Service, observed: ObservedService, bad: list[ObservedInstan
     )
 
 
-def _starting(observed: ObservedService) -> NoAction:
-    """A replica that has no run yet is waiting for its platform, which may say why."""
+def _wait_for_start(observed: ObservedService) -> NoAction:
+    """Return the NoAction for a service that is still starting.
+
+    A replica that has not run yet is waiting for its platform, whose explanation is included.
+    """
     if any(each.protected for each in observed.instances):
         return NoAction(code="starting", reason="still starting, and not interrupted since it may hold data")
     waiting = (
@@ -267,17 +273,17 @@ def _starting(observed: ObservedService) -> NoAction:
 _AS_DECLARED = NoAction(code="as_declared", reason="as declared")  # shared instance for the common case
 
 
-def _at_rest(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
+def _plan_when_none_down(service: Service, observed: ObservedService) -> PlannedAction | NoAction:
     for instance in observed.instances:
         if instance.status is InstanceStatus.STARTING:
             return (
                 _incurable(observed)
                 if any(replica.incurable for replica in observed.instances)
-                else _starting(observed)
+                else _wait_for_start(observed)
             )
     for instance in observed.instances:
         if instance.restart_due:
-            return msgspec.structs.replace(_restart(service, instance), reason=instance.restart_due)
+            return msgspec.structs.replace(_plan_restart(service, instance), reason=instance.restart_due)
     if observed.status is ServiceStatus.DEGRADED:
         return NoAction(code="degraded", reason=f"{observed.ready} of {observed.total} ready{_because(observed)}")
     if service.quarantined and service.version:  # report it even if that version is running
@@ -330,18 +336,24 @@ def beside(need: PlannedAction, service: Service, observed: ObservedService) -> 
     The deploy goes first if the replica's revision is quarantined.
     A scale that is denied or pending approval blocks no repair or deploy.
     """
-    other = _fallback(need, service, observed)
+    other = _fallback_action(need, service, observed)
     return None if other is None or _interrupts_start(other, observed) else other
 
 
-def _fallback(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
+def _fallback_action(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
     if need.kind is Kind.SCALE:
         bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
-        other = _repair(service, observed, bad) if bad else _at_rest(service, observed) if service.replicas else None
+        other = (
+            _plan_repair(service, observed, bad)
+            if bad
+            else _plan_when_none_down(service, observed)
+            if service.replicas
+            else None
+        )
         return other if isinstance(other, PlannedAction) and (bad or other.kind is Kind.DEPLOY) else None
     bad = [instance for instance in observed.instances if instance.status is InstanceStatus.DOWN]
     if need.kind is Kind.DEPLOY and not service.capabilities.async_rollout and _have_failed(service, observed, bad):
-        return repair if isinstance(repair := _repair(service, observed, bad), PlannedAction) else None
+        return repair if isinstance(repair := _plan_repair(service, observed, bad), PlannedAction) else None
     service = revisions.as_rebuilt(service, observed)
     down_too = not observed.ready and service.version in versions.running(observed)
     differs = versions.differing(service, observed) if need.kind is Kind.RESTART and not down_too else None
@@ -349,7 +361,10 @@ def _fallback(need: PlannedAction, service: Service, observed: ObservedService) 
 
 
 def with_edited_definition(need: PlannedAction, service: Service, observed: ObservedService) -> PlannedAction | None:
-    """The same repair with the declared definition, if the failed replica ran another that no ready replica runs."""
+    """Return the repair changed to use the edited definition, or None if that does not apply.
+
+    It applies if the failed replica ran another definition, which no ready replica runs.
+    """
     working = {"", *(replica.definition for replica in observed.instances if replica.status is InstanceStatus.UP)}
     for replica in observed.instances if need.kind is Kind.RESTART else ():
         if replica.definition not in working and str(need.params.get("replica", replica.id)) == replica.id:
@@ -383,7 +398,10 @@ def undecidable(request: ActionRequest, observed: ObservedService | None) -> str
 
 
 def same_identity(request: ActionRequest, service: Service, observed: ObservedService | None) -> bool:
-    """A request made before its store was copied to PostgreSQL names no host; placement alone is no change."""
+    """Whether the request's identity facts still match the service.
+
+    A request made before its store was copied to PostgreSQL names no host, so placement alone is not a change.
+    """
     if request.identity == identity(service, observed):
         return True
     spec = service.spec
@@ -428,15 +446,15 @@ def still_needed(request: ActionRequest, service: Service, observed: ObservedSer
     if service.paused and stands_for_intent(request) and request.direction != "up":  # load must still be served
         return f"{service.name} is {service.paused}"
     if stands_for_intent(request):
-        return _scale_still_needed(request, service, observed)
+        return _why_scale_is_needless(request, service, observed)
     if (
         request.kind == Kind.RESTART
         and service.desired is DesiredState.RUNNING
         and observed.presence is Presence.STARTED
     ):
-        return _restart_still_needed(request, service, observed)
+        return _why_restart_is_needless(request, service, observed)
     if request.kind in versions.ROLLOUTS:
-        return _rollout_still_needed(request, service, observed)
+        return _why_rollout_is_needless(request, service, observed)
     now = converge(service, observed)
     if isinstance(now, NoAction):
         return f"{service.name} no longer needs an action: {now.reason}"
@@ -452,8 +470,11 @@ def in_service(service: Service, observed: ObservedService) -> bool:
     return service.replicas == 0 and observed.presence is not Presence.STOPPED_BY_OTHER
 
 
-def _scale_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
-    """An autoscaling request stays valid while the service is autoscaled and the direction is unchanged."""
+def _why_scale_is_needless(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
+    """Return why an autoscaling request is no longer needed, or None if it still is.
+
+    It stays valid while the service is autoscaled and the direction is unchanged.
+    """
     if service.scaling is None or service.scaling.controller_mode != "native":
         return f"the count of {service.name} is no longer autoscaled by this plane"
     if service.scaling.paused:
@@ -470,13 +491,13 @@ def _scale_still_needed(request: ActionRequest, service: Service, observed: Obse
     return None
 
 
-def _rollout_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
+def _why_rollout_is_needless(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     if request.kind == Kind.ROLLBACK:  # the rest follows from its release
         return None if observed.presence is Presence.STARTED else f"{observed.name} is no longer running"
     if service.desired is DesiredState.STOPPED or observed.presence is not Presence.STARTED:
         return f"{service.name} is no longer running"
     if request.source == Source.FOLLOW:
-        return _update_still_needed(request, service, observed)
+        return _why_update_is_needless(request, service, observed)
     service = revisions.as_rebuilt(service, observed)
     if service.quarantined or service.rolled_back:
         return service.quarantined or service.rolled_back
@@ -488,7 +509,7 @@ def _rollout_still_needed(request: ActionRequest, service: Service, observed: Ob
     return None
 
 
-def _update_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
+def _why_update_is_needless(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     if service.follow is None or service.follow.notify_only or service.follow.held:
         return f"{service.name} no longer takes updates from its registry"
     if observed.version != request.evidence.facts.get(REPLACES):
@@ -499,7 +520,7 @@ def _update_still_needed(request: ActionRequest, service: Service, observed: Obs
     return None
 
 
-def _restart_still_needed(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
+def _why_restart_is_needless(request: ActionRequest, service: Service, observed: ObservedService) -> str | None:
     if observed.status is ServiceStatus.UNKNOWN:
         return f"the state of {service.name} is unknown{_because(observed)}"
     replica = request.params.get("replica")
@@ -517,7 +538,10 @@ def _restart_still_needed(request: ActionRequest, service: Service, observed: Ob
 
 
 def _protection_fact(observed: ObservedService) -> Mapping[str, JsonValue]:
-    """The release of a platform that rolls it out itself has no other way to learn its protection."""
+    """Return the observed protection as an evidence fact, if the platform does the rollout itself.
+
+    Such a release has no other way to learn its protection.
+    """
     if observed.protection is None or not observed.template:
         return {}
     return {versions.PROTECTION: msgspec.json.decode(msgspec.json.encode(observed.protection))}
@@ -569,7 +593,7 @@ def facts(observed: ObservedService) -> Mapping[str, JsonValue]:
 
 
 def with_evidence(request: ActionRequest, observed: ObservedService | None) -> ActionRequest:
-    """The request with this observation, if any, as its evidence. It keeps its signal data and impact."""
+    """Return the request with this observation, if any, as evidence; signal data and impact are kept."""
     if observed is None:
         return request
     kept = {name: value for name, value in request.evidence.facts.items() if name in _KEPT}
@@ -583,10 +607,13 @@ OTHERS_MAX = 20
 
 
 def other_repairs(request: ActionRequest, service: Service, observed: ObservedService) -> list[PlannedAction]:
-    """Restarts of the other instances that are down, in their order; none unless one replica's restart is held."""
+    """Return restarts of the other replicas that are down, to try while `request` is blocked.
+
+    The list is in replica order, and is empty unless `request` restarts a single replica.
+    """
     deferred = request.params.get("replica")
     if request.kind != Kind.RESTART or deferred is None:
         return []
     down = [replica for replica in observed.instances if replica.status is InstanceStatus.DOWN]
-    restarts = [_restart(service, replica) for replica in down if not replica.incurable]
+    restarts = [_plan_restart(service, replica) for replica in down if not replica.incurable]
     return [restart for restart in restarts if restart.params.get("replica", deferred) != deferred][:OTHERS_MAX]

@@ -63,9 +63,11 @@ def _seen(record: OutboxRecord, observed: ObservedService, capabilities: Capabil
     kind, params = record.request.kind, record.request.params
     before = record.request.evidence.facts
     if kind == Kind.STOP:
-        return _stopped(record, observed)
+        return _judge_stop(record, observed)
     if kind in ROLLOUTS:
-        return _accepted(record, observed) if capabilities.async_rollout else _rolled_out(record, observed)
+        return (
+            _judge_async_rollout(record, observed) if capabilities.async_rollout else _judge_rollout(record, observed)
+        )
     orchestrated = capabilities.self_healing_s > 0  # it starts replicas itself, so a new one proves nothing
     if kind == Kind.SCALE and (orchestrated or int(params.get("replicas", -1)) <= int(before.get("total", 0))):
         wanted, previous = int(params["replicas"]), int(before.get("total", 0))
@@ -87,11 +89,11 @@ def _seen(record: OutboxRecord, observed: ObservedService, capabilities: Capabil
     wanted = int(params.get("replicas", before.get("total", 0)) or 1)
     detail = f"{len(started)} of {wanted} instances were started by this action"
     if kind == Kind.START and 0 < len(started) < wanted:
-        return _added(record, observed, started, wanted, detail)
+        return _judge_start(record, observed, started, wanted, detail)
     return len(started) >= wanted, bool(started), detail
 
 
-def _added(
+def _judge_start(
     record: OutboxRecord, observed: ObservedService, made: Sequence[ObservedInstance], wanted: int, detail: str
 ) -> tuple[bool | None, bool, str]:
     """Judge a start: every slot must hold an instance that it created or that was already running."""
@@ -107,7 +109,7 @@ def _added(
     return None, True, f"{detail}, and it is unknown whether the others needed it"
 
 
-def _stopped(record: OutboxRecord, observed: ObservedService) -> tuple[bool, bool, str]:
+def _judge_stop(record: OutboxRecord, observed: ObservedService) -> tuple[bool, bool, str]:
     """Judge a stop. A stop removes slots, whereas a crashed instance keeps its slot."""
     before = record.request.evidence.facts
     existing, total = int(before.get("existing", 0)), int(before.get("total", 0))
@@ -121,15 +123,15 @@ def _stopped(record: OutboxRecord, observed: ObservedService) -> tuple[bool, boo
     return done, partly, f"{observed.total} of {total} slots are left, {observed.existing} of {existing} instances live"
 
 
-def _accepted(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
-    """An asynchronous rollout is done once the version is set; the watch decides whether it works."""
+def _judge_async_rollout(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
+    """Judge an asynchronous rollout: it is done once the version is set. The watch decides if it works."""
     wanted, before = record.request.params.get("version"), record.request.evidence.facts.get("version")
     if not observed.version:
         return None, False, "the version that is set cannot be observed"
     return observed.version == wanted != before, False, f"version {observed.version} is set, {before} was before"
 
 
-def _rolled_out(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
+def _judge_rollout(record: OutboxRecord, observed: ObservedService) -> tuple[bool | None, bool, str]:
     """Judge a rollout: every replica must run the version, either newly or because this action started it."""
     wanted = str(record.request.params.get("version", ""))
     slots = observed.instances

@@ -71,9 +71,9 @@ def updated(
         if key not in listings or msgspec.structs.replace(listings[key], host=listing.host) != listing:
             listings[key] = listing
         if listing.origin and all(known.origin != listing.origin for known in catalog.listings):
-            _reclaim(names, listing, placed_here)
+            _free_names_of_namesakes(names, listing, placed_here)
     ordered = sorted(listings.values(), key=lambda listing: (listing.host != host, listing.origin))
-    names = _aged(names, {workload for listing in ordered for workload in listing.entries}, now)
+    names = _expire_missing_names(names, {workload for listing in ordered for workload in listing.entries}, now)
     _assign(names, selectors, ordered)
     return Catalog(listings=tuple(listing for _, listing in sorted(listings.items())), names=names)
 
@@ -82,8 +82,11 @@ def _elsewhere(listing: Listing, host: str) -> bool:
     return bool(host) and listing.host not in (host, "")
 
 
-def _reclaim(names: dict[str, Name], first: Listing, placed_here: Collection[str]) -> None:
-    """A stored catalog may give namesakes on two hosts one service. Its name stays with the host that it is on."""
+def _free_names_of_namesakes(names: dict[str, Name], first: Listing, placed_here: Collection[str]) -> None:
+    """Free the names of services on this host that a namesake on another host has taken.
+
+    A stored catalog may give namesakes on two hosts one service. The name stays with the service's host.
+    """
     proposed = {entry["name"] for workload, entry in first.entries.items() if workload not in names}
     for workload, name in list(names.items()):
         namesake = workload not in first.entries and name.name.removeprefix(name.prefix) in proposed
@@ -91,7 +94,7 @@ def _reclaim(names: dict[str, Name], first: Listing, placed_here: Collection[str
             del names[workload]
 
 
-def _aged(names: Mapping[str, Name], present: Collection[str], now: Micros) -> dict[str, Name]:
+def _expire_missing_names(names: Mapping[str, Name], present: Collection[str], now: Micros) -> dict[str, Name]:
     kept = {}
     for workload, name in names.items():
         since = None if workload in present else name.missing_since or now
@@ -154,7 +157,10 @@ def _of_differing_hosts(selector: Selector, selectors: Sequence[Selector], catal
 def selected_by(
     selector: Selector, selectors: Sequence[Selector], catalog: Catalog, own_origin: str | None
 ) -> list[Selected]:
-    """A selector's workloads.  Unless this plane's source is the only one, each is bound to the host that found it."""
+    """Return a selector's workloads.
+
+    Unless this plane's source is the only source, each workload is bound to the host that found it.
+    """
     listings = _of(selector, catalog.listings) + _of_differing_hosts(selector, selectors, catalog)
     return [
         Selected(

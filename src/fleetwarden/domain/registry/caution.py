@@ -11,7 +11,10 @@ _REACH = list(Track)  # each track accepts larger changes than the one before it
 
 
 def cautious_follow(selector: FollowBlock, label: FollowBlock, stated: Collection[str], *, free: bool) -> FollowBlock:
-    """`stated` has the label's keys. `free`: the selector leaves the track, interval and set to the label."""
+    """Merge a label's `follow` block into its selector's, preferring the more cautious values.
+
+    `stated` has the label's keys. With `free`, the selector leaves the track, interval and set to the label.
+    """
     track = label.track if free else min(selector.track, label.track, key=_REACH.index)
     interval_s = label.interval_s if free else max(selector.interval_s, label.interval_s)
     merged = replace(

@@ -20,7 +20,10 @@ _TEXTS = ("set", "at_most", "include", "exclude", "signal", "http")  # quotes ke
 
 
 def label_value(label: str, text: str, parse: ParseYaml) -> JsonValue:
-    """Raises ValueError with the reason if the text cannot be read. Whether the value suits its key is not checked."""
+    """Parse a label's text into a setting value, without checking that the value suits its key.
+
+    Raise ValueError with the reason if the text cannot be read.
+    """
     if len(text) > VALUE_MAX or _may_have_aliases(text):
         raise ValueError(f"its value has YAML aliases or more than {VALUE_MAX} characters")
     key = label.rpartition(".")[2]
@@ -30,17 +33,17 @@ def label_value(label: str, text: str, parse: ParseYaml) -> JsonValue:
         node = parse(text, label)
     except Misconfigured as error:
         if key in _LISTS and not text.lstrip().startswith(("[", "{")):  # such as the glob *-rc
-            return _list(key, text)
+            return _parse_list(key, text)
         raise ValueError(f"invalid YAML: {error.problems[0].reason if error.problems else error}") from error
     if isinstance(node.value, str) and node.value != text.strip() and key not in _TEXTS:
         node = _without_quotes(node, label, parse)
-    if twice := _repeated(node):
+    if twice := _find_repeated_key(node):
         raise ValueError(f"key {twice!r} appears twice")
-    return _value(key, node)
+    return _coerce_value(key, node)
 
 
 def _may_have_aliases(text: str) -> bool:
-    """YAML aliases could multiply a value's size."""
+    """Whether the text may contain YAML aliases, which could multiply a value's size."""
     return "&" in text and "*" in text
 
 
@@ -55,11 +58,11 @@ def _without_quotes(node: Node, label: str, parse: ParseYaml) -> Node:
     return node
 
 
-def _value(key: str, node: Node) -> JsonValue:
+def _coerce_value(key: str, node: Node) -> JsonValue:
     if node.mapping:
-        return {str(name.value): _value(str(name.value), inner) for name, inner in node.pairs()}
+        return {str(name.value): _coerce_value(str(name.value), inner) for name, inner in node.pairs()}
     if node.is_list:
-        return [_value("", item) for item in node.items()]
+        return [_coerce_value("", item) for item in node.items()]
     if node.value is None:
         return None
     text = node.value if isinstance(node.value, str) else node.text
@@ -70,20 +73,20 @@ def _value(key: str, node: Node) -> JsonValue:
     if key in _KEYWORDS:
         return text.lower()
     if key in _LISTS:
-        return _list(key, text)
+        return _parse_list(key, text)
     if key.endswith("_s") and (seconds := as_seconds(text)) is not None:
         return seconds
     return node.value
 
 
-def _list(key: str, text: str) -> list[JsonValue]:
-    """A step is a count or a percentage, and every other item is text."""
+def _parse_list(key: str, text: str) -> list[JsonValue]:
+    """Split the text into a list of strings; a step that is a plain count becomes an integer."""
     return [int(item) if key == "steps" and item.isdecimal() else item for item in as_list(text)]
 
 
-def _repeated(node: Node) -> str:
+def _find_repeated_key(node: Node) -> str:
     if not node.mapping:
-        return next(filter(None, map(_repeated, node.items())), "") if node.is_list else ""
+        return next(filter(None, map(_find_repeated_key, node.items())), "") if node.is_list else ""
     names = [key.text for key, _ in node.pairs()]
-    nested = (_repeated(value) for _, value in node.pairs())
+    nested = (_find_repeated_key(value) for _, value in node.pairs())
     return next((name for name in names if names.count(name) > 1), "") or next(filter(None, nested), "")

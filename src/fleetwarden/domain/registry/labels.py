@@ -47,7 +47,7 @@ class LabelRequests(Record, omit_defaults=True):
 
 
 def name_patterns(text: str) -> list[re.Pattern[str]]:
-    """Names or regular expressions, with commas or spaces between them. Raises re.error."""
+    """Compile a comma- or space-separated list of names or regular expressions. May raise re.error."""
     return [re.compile(each.removeprefix("/")) for each in as_list(text)]
 
 
@@ -64,7 +64,7 @@ def invalid_switches(labels: Mapping[str, str], *names: str) -> dict[str, str]:
 
 
 def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[str, str]:
-    """The labels that begin with `fleetwarden.` or `fleetwarden/`, without that prefix. `reserved` are no settings."""
+    """Return the `fleetwarden.` and `fleetwarden/` labels without that prefix, except those in `reserved`."""
     found = (_LABEL.fullmatch(name) for name in sorted(labels) if name not in reserved)
     return {match[1]: labels[match[0]][: VALUE_MAX + 1] for match in found if match}
 
@@ -72,9 +72,10 @@ def settings_among(labels: Mapping[str, str], reserved: frozenset[str]) -> dict[
 def settings_from(
     labels: Mapping[str, str], parse: ParseYaml, *, hooks: bool = False, track: JsonValue = None
 ) -> tuple[dict[str, JsonValue], dict[str, str]]:
-    """The value of each setting, and the problem of each that is left out. `watch.window_s` sets one key of `watch`.
+    """Parse labels into settings. Return the valid values, and the problem of each invalid setting.
 
-    `track` is the selector's, which `follow=true` takes. Without one, it takes `digest`.
+    A dotted label such as `watch.window_s` sets one key of `watch`. `follow=true` takes the selector's `track`, or
+    `digest` if the selector has none.
     """
     values: dict[str, JsonValue] = {}
     problems: dict[str, str] = {}
@@ -82,7 +83,7 @@ def settings_from(
         if label in _PLAIN:
             continue
         name = label.partition(".")[0]
-        if problem := _put(values, label, text, parse) if name in SETTINGS else _unknown(name):
+        if problem := _set_label_value(values, label, text, parse) if name in SETTINGS else _unknown(name):
             problems.setdefault(name, problem)
     if "follow" in values:
         values["follow"] = _switched(values["follow"], track or Track.DIGEST.value)
@@ -97,7 +98,9 @@ def settings_from(
         problems["write_tag"] = "a label can only switch it off: write false, or set it in fleet.yml"
     if isinstance(watch := values.get("watch"), dict) and "http" in watch:
         problems["watch"] = "a label cannot set watch.http; set it in fleet.yml, for the service or its selector"
-    if isinstance(rollout := values.get("rollout"), dict) and (problem := _beyond_labels(rollout, hooks=hooks)):
+    if isinstance(rollout := values.get("rollout"), dict) and (
+        problem := _forbidden_rollout_setting(rollout, hooks=hooks)
+    ):
         problems["rollout"] = f"a label cannot set {problem}"
     return {name: value for name, value in values.items() if name not in problems}, problems
 
@@ -126,7 +129,7 @@ def _switched(follow: JsonValue, default_track: JsonValue) -> JsonValue:
     return False if block.get("track") is False else follow
 
 
-def _beyond_labels(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
+def _forbidden_rollout_setting(rollout: Mapping[str, JsonValue], *, hooks: bool) -> str:
     remedy = "declare the service in fleet.yml"
     if isinstance(snapshot := rollout.get("snapshot"), dict) and "image" in snapshot:
         return f"snapshot.image; {remedy}"
@@ -142,7 +145,7 @@ def _unknown(name: str) -> str:
     return f"a label can set only {', '.join(known)}{close(name, known)}"
 
 
-def _put(values: dict[str, JsonValue], label: str, text: str, parse: ParseYaml) -> str:
+def _set_label_value(values: dict[str, JsonValue], label: str, text: str, parse: ParseYaml) -> str:
     """Add one label's value at its path. Returns the problem, or ""."""
     *parents, key = label.split(".")
     for parent in parents:

@@ -41,11 +41,11 @@ def read_fleet(
     substrate names to parsers.
     """
     top = Findings()
-    keys = _top_level(top, registry, ("version", "groups", "services", "discover", "defaults", *CONTRACT))
+    keys = _read_top_level_keys(top, registry, ("version", "groups", "services", "discover", "defaults", *CONTRACT))
     services = without_foreign_keys(top, keys.get("defaults"), _entries(top, registry, keys))
     layers: Sequence[Entry] = ()
     if override is not None:
-        layer_keys = _top_level(top, override, ("version", "services"))
+        layer_keys = _read_top_level_keys(top, override, ("version", "services"))
         layers = [read_entry(node, parsers, override=True) for node in _entries(top, override, layer_keys)]
     groups_node = keys.get("groups")
     if groups_node is not None and groups_node.value is not None and not groups_node.mapping:
@@ -54,7 +54,7 @@ def read_fleet(
         return failed_fleet(top.problems, digest)
     found = Findings()
     found.warnings += top.warnings
-    groups = _groups(found, groups_node)
+    groups = _read_groups(found, groups_node)
     selectors, kept_selectors = selectors_or_last_valid(found, keys.get("discover"), groups, parsers, previous)
     entries = [read_entry(node, parsers, override=False) for node in services]
     _refuse_doubles(entries)
@@ -110,7 +110,7 @@ def failed_fleet(problems: Iterable[Problem], digest: str = "") -> Fleet:
     return Fleet(problems=found, digest=digest, error=f"the registry cannot be used: {found[0]}{more}")
 
 
-def _top_level(top: Findings, node: Node, known: Sequence[str]) -> dict[str, Node]:
+def _read_top_level_keys(top: Findings, node: Node, known: Sequence[str]) -> dict[str, Node]:
     if not node.mapping:
         top.problem(node, f"the file is {quoted(node)}, expected a mapping with services:")
         return {}
@@ -125,7 +125,10 @@ def _top_level(top: Findings, node: Node, known: Sequence[str]) -> dict[str, Nod
 
 
 def _entries(top: Findings, file: Node, keys: Mapping[str, Node]) -> tuple[Node, ...]:
-    """The items of `services:`.  A missing list is a finding, an empty one a warning: it was written on purpose."""
+    """Return the items of `services:`.
+
+    A missing list is a problem. An empty list is only a warning, since it was written on purpose.
+    """
     services = keys.get("services")
     if services is None:
         if file.mapping and not top.problems and "discover" not in keys:
@@ -152,7 +155,7 @@ def _named(key: Node, entry: Node) -> Node:
     return Node(((Node("name", key.file, key.line, "name"), key), *pairs), key.file, key.line, mapping=True)
 
 
-def _groups(found: Findings, node: Node | None) -> dict[str, Group]:
+def _read_groups(found: Findings, node: Node | None) -> dict[str, Group]:
     groups: dict[str, Group] = {}
     if node is None or node.value is None:
         return groups
@@ -197,7 +200,7 @@ def _refuse_doubles(entries: Sequence[Entry]) -> None:
 
 
 def _layers_by_name(found: Findings, entries: Sequence[Entry], layers: Sequence[Entry]) -> dict[str, Entry]:
-    """The override entry of each service.  One that belongs to no service is a finding of its own."""
+    """Map each service to its override entry, and report overrides that belong to no service."""
     known = {entry.name for entry in entries if entry.name}
     by_name: dict[str, Entry] = {}
     for layer in layers:

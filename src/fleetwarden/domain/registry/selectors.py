@@ -53,7 +53,7 @@ class Selected(Record):
 def read_selectors(
     found: Findings, node: Node | None, groups: Mapping[str, Group], parsers: Mapping[str, SubstrateParser]
 ) -> tuple[Selector, ...]:
-    """An invalid selector is rejected alone."""
+    """Parse the `discover:` list. An invalid selector is rejected without affecting the others."""
     if node is None:
         return ()
     if not node.is_list:
@@ -76,10 +76,10 @@ def read_selectors(
         source = word(own, "from", keys["from"], sources) if "from" in keys else None
         options = {key: text(own, key, keys[key]) or "" for key in ("prefix", *_OPTIONS) if key in keys}
         entry = Entry(options.pop("prefix", ""), item, {key: keys[key] for key in _INHERITED if key in keys}, own)
-        settings = _settings(own, keys, source, flags)
+        settings = _read_settings(own, keys, source, flags)
         _check_narrowing(own, keys, options)
         if OPT_IN in keys:
-            options[OPT_IN] = _opt_in(own, keys[OPT_IN], source, parsers)
+            options[OPT_IN] = _read_opt_in(own, keys[OPT_IN], source, parsers)
             settings = {"follow": Track.DIGEST.value, **settings}
         template, _ = build_service(entry, None, groups, parsers, folder="", held=None)
         if source is not None and template is not None:
@@ -101,7 +101,7 @@ def _check_narrowing(findings: Findings, keys: Mapping[str, Node], options: Mapp
             findings.problem(keys[key], f"invalid {key}: {error}; expected names or regular expressions, with commas")
 
 
-def _opt_in(findings: Findings, node: Node, source: str | None, parsers: Mapping[str, SubstrateParser]) -> str:
+def _read_opt_in(findings: Findings, node: Node, source: str | None, parsers: Mapping[str, SubstrateParser]) -> str:
     sources = [each for parser in parsers.values() for each in getattr(parser, "opt_in_sources", ())]
     if source not in sources or not node.is_list:
         expected = f"expected a list such as [{HEAL}, {UPDATE}], with from: {' or '.join(sources)}"
@@ -110,7 +110,7 @@ def _opt_in(findings: Findings, node: Node, source: str | None, parsers: Mapping
     return ",".join(sorted({word(findings, OPT_IN, item, (HEAL, UPDATE)) or "" for item in node.items()}))
 
 
-def _settings(
+def _read_settings(
     findings: Findings, keys: Mapping[str, Node], source: str | None, flags: Mapping[str, str]
 ) -> dict[str, JsonValue]:
     for name in _BLOCKS.keys() & keys.keys():
@@ -140,7 +140,7 @@ def with_selected(
         noted: dict[str, list[str]] = {}
         for workload in workloads:
             name = workload.name or f"{selector.template.name}{workload.entry['name']}"
-            service, reason, ignored = _service_of(selector, workload, name, parsers, parse)
+            service, reason, ignored = _service_for_workload(selector, workload, name, parsers, parse)
             built.append((workload, service))
             if fleet.problems and name not in known:
                 reason = "fix the errors in the registry first"
@@ -148,46 +148,51 @@ def with_selected(
                 reason = "its name is taken (by another selector); set a prefix"
             elif service is not None and name not in fleet.rejected:
                 first = services.setdefault(name, service)
-                if first is not service and not _duplicates([first, service], parsers) and first.spec != service.spec:
+                if (
+                    first is not service
+                    and not _duplicate_service_names([first, service], parsers)
+                    and first.spec != service.spec
+                ):
                     reason = f"its name is taken ({first.source}); set a prefix"
             if reason:
                 warnings.append(_warning(selector, [f"skipped {name}"], reason))
             elif service is not None:
                 applied = firsts.setdefault(name, selector)
-                notes = ignored if applied is selector else _overlap(applied, selector)
+                notes = ignored if applied is selector else _overlap_warnings(applied, selector)
                 if LABELS in workload.entry or ignored:
-                    owner = fleet.services.get(_name_of(service, fleet.services, parsers))
+                    owner = fleet.services.get(_owning_service_name(service, fleet.services, parsers))
                     notes = notes if owner is None else [f"its labels are not used, since {owner.source} declares it"]
                 noted |= {note: [*noted.get(note, ()), name] for note in notes}
         warnings += [_warning(selector, names, note) for note, names in noted.items()]
-        needs |= {own.name: needed for own, needed in _dependencies(built) if services.get(own.name) is own}
-    for name in _duplicates(list(services.values()), parsers) - fleet.services.keys():
+        needs |= {own.name: needed for own, needed in _resolve_dependencies(built) if services.get(own.name) is own}
+    for name in _duplicate_service_names(list(services.values()), parsers) - fleet.services.keys():
         del services[name]
     services |= {
         name: msgspec.structs.replace(
-            services[name], depends_on=tuple(filter(None, (_name_of(each, services, parsers) for each in needs[name])))
+            services[name],
+            depends_on=tuple(filter(None, (_owning_service_name(each, services, parsers) for each in needs[name]))),
         )
         for name in needs.keys() & services.keys()
     }
     return _with_services(fleet, services, warnings)
 
 
-def _service_of(
+def _service_for_workload(
     selector: Selector, workload: Selected, name: str, parsers: Mapping[str, SubstrateParser], parse: ParseYaml
 ) -> tuple[Service | None, str, list[str]]:
-    """The service or why there is none, and the notes on its labels."""
+    """Return the workload's service or None, the reason for None, and the notes on its labels."""
     values = {**workload.entry, "name": name}
-    service, reason = _build(selector, values, selector.settings, parsers)
+    service, reason = _build_discovered_service(selector, values, selector.settings, parsers)
     notes: list[str] = []
     if service is not None and values.keys() & {LABELS, REQUESTS}:
-        service, notes = _labelled(selector, values, parsers, parse)
+        service, notes = _build_with_labels(selector, values, parsers, parse)
     if service is not None and service.spec is not None and workload.host:
         service = service.with_spec(service.spec.with_host(workload.host))
     return service, reason, notes
 
 
-def _overlap(first: Selector, later: Selector) -> list[str]:
-    """The later one has no effect on a workload that both match."""
+def _overlap_warnings(first: Selector, later: Selector) -> list[str]:
+    """Warn of the later selector's settings that have no effect on a workload that both selectors match."""
     lost = [key for key, value in later.settings.items() if first.settings.get(key) != value]
     lost += [key for key in _INHERITED if getattr(first.template, key) != getattr(later.template, key)]
     return [f"the selector in line {first.line} applies first, and this one's {', '.join(lost)} does not"] * bool(lost)
@@ -200,7 +205,7 @@ def _warning(selector: Selector, names: Sequence[str], note: str) -> Problem:
 
 
 def _with_services(fleet: Fleet, services: Mapping[str, Service], warnings: list[Problem]) -> Fleet:
-    """A workload that is autoscaled by its labels joins the scaling contract."""
+    """Return the fleet with these services. Those that labels autoscale join the scaling contract."""
     if any(services[name].scaling for name in services.keys() - fleet.services.keys()):
         found = Findings()
         catalogue, pinned = contract_of(found, {}, services, fleet.contract)
@@ -209,23 +214,33 @@ def _with_services(fleet: Fleet, services: Mapping[str, Service], warnings: list
     return msgspec.structs.replace(fleet, services=services, warnings=tuple(warnings))
 
 
-def _dependencies(built: Sequence[tuple[Selected, Service | None]]) -> Iterator[tuple[Service, list[Service]]]:
-    """An entry's `depends_on` has the names that the substrate proposed on the same host."""
+def _resolve_dependencies(built: Sequence[tuple[Selected, Service | None]]) -> Iterator[tuple[Service, list[Service]]]:
+    """Yield each discovered service that has `depends_on`, with the services that it depends on.
+
+    An entry's `depends_on` has the names that the substrate proposed on the same host.
+    """
     proposed = {(workload.host, workload.entry["name"]): service for workload, service in built}
     for workload, service in built:
         if service is not None and isinstance(names := workload.entry.get("depends_on"), list | tuple):
             yield service, [needed for name in names if (needed := proposed.get((workload.host, name))) is not None]
 
 
-def _name_of(selected: Service, services: Mapping[str, Service], parsers: Mapping[str, SubstrateParser]) -> str:
-    """The name of the service that has a selected workload, which may be a declared one, or ""."""
+def _owning_service_name(
+    selected: Service, services: Mapping[str, Service], parsers: Mapping[str, SubstrateParser]
+) -> str:
+    """Return the name of the declared or discovered service that has the selected workload, or ""."""
     if services.get(selected.name) is selected:
         return selected.name
-    return next((name for name, service in services.items() if _duplicates([service, selected], parsers)), "")
+    return next(
+        (name for name, service in services.items() if _duplicate_service_names([service, selected], parsers)), ""
+    )
 
 
-def _duplicates(services: Sequence[Service], parsers: Mapping[str, SubstrateParser]) -> set[str]:
-    """The services whose workload an earlier one has.  One that names no host may be on any."""
+def _duplicate_service_names(services: Sequence[Service], parsers: Mapping[str, SubstrateParser]) -> set[str]:
+    """Return the services whose workload an earlier service already has.
+
+    A service that names no host may be on any host.
+    """
     found = set()
     for host in {service.host for service in services if service.host} or {""}:
         for substrate, parser in parsers.items():
@@ -238,13 +253,16 @@ def _duplicates(services: Sequence[Service], parsers: Mapping[str, SubstratePars
     return found
 
 
-def _build(
+def _build_discovered_service(
     selector: Selector,
     values: Mapping[str, JsonValue],
     settings: Mapping[str, JsonValue],
     parsers: Mapping[str, SubstrateParser],
 ) -> tuple[Service | None, str]:
-    """Of a workload's entry only the name and the substrate block are used, so count and version stay as found."""
+    """Build a workload's service, or return None with the reason.
+
+    Only the name and the substrate block of its entry are used, so count and version stay as found.
+    """
     inner = {key: value for key, value in settings.items() if key not in OF_SERVICE}
     kept = {key: {**value, **inner} if inner else value for key, value in values.items() if key in parsers}
     kept |= {"name": values["name"], **{key: value for key, value in settings.items() if key not in inner}}
@@ -261,13 +279,13 @@ def _build(
     return msgspec.structs.replace(service, **{key: getattr(selector.template, key) for key in _INHERITED}), ""
 
 
-def _labelled(
+def _build_with_labels(
     selector: Selector, values: Mapping[str, JsonValue], parsers: Mapping[str, SubstrateParser], parse: ParseYaml
 ) -> tuple[Service | None, list[str]]:
-    """The service with its valid labels, and a note on each other one.
+    """Return the service with its valid labels applied, and a note on each other label.
 
-    An invalid label never takes a workload out of the registry. It may have been meant to make updates safe, though,
-    so the service follows no registry until it is corrected.
+    An invalid label never takes a workload out of the registry. It may have been meant to make updates safe, though, so
+    the service follows no registry until the label is corrected.
     """
     requests, hooks = msgspec.convert(values.get(REQUESTS, {}), LabelRequests), selector.settings.get("hooks") is True
     wanted, problems = settings_from(values.get(LABELS, {}), parse, hooks=hooks, track=_track(selector))
@@ -281,7 +299,7 @@ def _labelled(
     if requests.no_update and "follow" not in wanted:
         accepted.pop("follow", None)
     for name, value in wanted.items():
-        service, problems[name] = _build(selector, values, {**accepted, name: value}, parsers)
+        service, problems[name] = _build_discovered_service(selector, values, {**accepted, name: value}, parsers)
         if service is not None and name in selector.settings and not is_off(value):
             own[name] = service
         elif service is not None:
@@ -289,12 +307,12 @@ def _labelled(
     invalid = tuple(
         f"label {name} is ignored: {reason.removeprefix(f'{name}: ')}" for name, reason in problems.items() if reason
     )
-    meant = _build(selector, values, accepted, parsers)[0] if invalid else None
+    meant = _build_discovered_service(selector, values, accepted, parsers)[0] if invalid else None
     unfollowed = meant.follow.track if meant and meant.follow else Track.DIGEST if problems.get("follow") else None
     notes = list(invalid)
     if notes and accepted.pop("follow", None):
         notes.append("it gets no updates until its labels are valid")
-    if (service := _build(selector, values, accepted, parsers)[0]) is None:
+    if (service := _build_discovered_service(selector, values, accepted, parsers)[0]) is None:
         return None, notes
     for name, labelled in own.items():
         service, ignored = _combined(selector, service, labelled, name, wanted[name])
@@ -302,13 +320,21 @@ def _labelled(
     if service.follow is not None:
         follow, warnings = with_plain_labels(service.follow, values.get(LABELS, {}))
         service, notes = msgspec.structs.replace(service, follow=follow), notes + warnings
-    service = msgspec.structs.replace(_guarded(service, requests), invalid_labels=invalid, unfollowed=unfollowed)
+    service = msgspec.structs.replace(
+        _apply_requests_to_follow(service, requests), invalid_labels=invalid, unfollowed=unfollowed
+    )
     service = _with_scaling_error(selector, service, problems)
-    return service, [*notes, *_unmet(service, requests, hooks=hooks, off="follow" in wanted or any(problems.values()))]
+    return service, [
+        *notes,
+        *_unhonoured_label_notes(service, requests, hooks=hooks, off="follow" in wanted or any(problems.values())),
+    ]
 
 
 def _with_scaling_error(selector: Selector, service: Service, problems: Mapping[str, str]) -> Service:
-    """An invalid scaling label, or a misspelt one, ends autoscaling, and so is notified like an invalid block."""
+    """Set the service's scaling error if a scaling label is invalid or misspelt.
+
+    Such a label ends autoscaling, so it is notified like an invalid block.
+    """
     for name, reason in problems.items():
         if reason and (name in SCALING or (service.scaling is None and get_close_matches(name, SCALING, 1, 0.75))):
             why = reason.removeprefix(f"{name}: ")
@@ -339,7 +365,7 @@ def _combined(
     return service, [f"label {name}.{key} is ignored, since the selector sets it" for key in stated]
 
 
-def _guarded(service: Service, requests: LabelRequests) -> Service:
+def _apply_requests_to_follow(service: Service, requests: LabelRequests) -> Service:
     if (follow := service.follow) is None:
         return service
     held = "".join(f"its label {name} is not honoured ({requests.unhonoured[name]})" for name in requests.guards[:1])
@@ -349,8 +375,11 @@ def _guarded(service: Service, requests: LabelRequests) -> Service:
     return msgspec.structs.replace(service, follow=follow)
 
 
-def _unmet(service: Service, requests: LabelRequests, *, hooks: bool, off: bool) -> Iterator[str]:
-    """The labels of other tools that do not have their effect. `off`: labels of ours have ended its updates."""
+def _unhonoured_label_notes(service: Service, requests: LabelRequests, *, hooks: bool, off: bool) -> Iterator[str]:
+    """Yield a note for each label of another tool that does not have its effect.
+
+    `off` means that fleetwarden's own labels have switched off the service's updates.
+    """
     for name, note in requests.unhonoured.items():
         holds = ", and holds its updates" * (name in requests.guards and service.follow is not None)
         yield f"label {name} is not honoured{holds}: {note}"

@@ -73,7 +73,10 @@ class Entry:
 
 
 def read_entry(node: Node, substrates: Collection[str], *, override: bool) -> Entry:
-    """An entry with its name ("" if it has none that can be used), its known keys, and findings for the others."""
+    """Read a service entry's name and known keys, and record a finding for every other key.
+
+    The name is "" if the entry has no usable name.
+    """
     findings = Findings()
     if not node.mapping:
         findings.problem(node, f"a service must be a mapping such as {{name: web}}, not {node.shape}")
@@ -95,7 +98,7 @@ def read_entry(node: Node, substrates: Collection[str], *, override: bool) -> En
 
 
 def _without_misplaced(findings: Findings, node: Node, substrates: Collection[str]) -> Node:
-    """An override entry without the keys that only the registry may hold, each of which is a finding."""
+    """Remove from an override entry the keys that only the registry may set, and report each key."""
     kept = []
     for key, value in node.pairs():
         if key.value in REGISTRY_ONLY or key.value in substrates:
@@ -133,11 +136,11 @@ def build_service(
     `held` is its scaling block in the last valid fleet, which pins the count if the new block is invalid.
     """
     findings = entry.findings
-    keys = {**_merged(entry, layer), "name": entry.node}
+    keys = {**_merge_override_keys(entry, layer), "name": entry.node}
     group, mode = _group_and_mode(findings, keys, groups)
     owner = _owner(findings, keys["owner"]) if "owner" in keys else ""
     depends_on = read_depends_on(findings, keys["depends_on"]) if "depends_on" in keys else ()
-    parser = _parser(findings, keys, parsers)
+    parser = _substrate_parser(findings, keys, parsers)
     capabilities = INJECTED if parser is None else parser.capabilities
     replicas = _overridable(findings, (entry, layer) if layer is not None else (entry,), capabilities.replicas_max)
     if findings.problems:
@@ -155,7 +158,7 @@ def build_service(
     unit = read_unit(findings, keys["unit"]) if "unit" in keys else None
     match = read_match(findings, keys["match"]) if "match" in keys else ()
     watch = read_watch(findings, keys["watch"]) if "watch" in keys else None
-    follow = _follow(findings, keys, capabilities)
+    follow = _read_follow_setting(findings, keys, capabilities)
     rollout: RolloutBlock | None = RolloutBlock()
     own = capabilities if spec is None else spec.capabilities
     busy = read_busy(findings, keys["busy"], runs_commands=own.stepped) if "busy" in keys else None
@@ -163,7 +166,7 @@ def build_service(
         rollout = read_rollout(findings, keys["rollout"], stepped=own.stepped, adopts=own.adopts)
     if findings.problems or replicas is None or rollout is None:
         return None, ()
-    scaling, scaling_error, warnings = _scaling(keys, held, capabilities)
+    scaling, scaling_error, warnings = _effective_scaling(keys, held, capabilities)
     if scaling is not None and "replicas" not in keys:
         replicas = min(max(replicas, scaling.min), scaling.max)
     if rollout.steps:
@@ -194,8 +197,11 @@ def build_service(
     return service if spec is None else service.with_spec(spec), (*warnings, *findings.warnings)
 
 
-def _merged(entry: Entry, layer: Entry | None) -> dict[str, Node]:
-    """An override's block or line replaces both of the entry's."""
+def _merge_override_keys(entry: Entry, layer: Entry | None) -> dict[str, Node]:
+    """Return the entry's keys with the override's applied.
+
+    An override's scaling block or autoscale line replaces both the block and the line of the entry.
+    """
     if layer is None:
         return dict(entry.keys)
     replaced = _SCALING if layer.keys.keys() & _SCALING else frozenset()
@@ -224,7 +230,9 @@ def _overridable(findings: Findings, layers: Iterable[Entry], replicas_max: int)
     return replicas
 
 
-def _follow(findings: Findings, keys: Mapping[str, Node], capabilities: Capabilities) -> FollowBlock | None:
+def _read_follow_setting(
+    findings: Findings, keys: Mapping[str, Node], capabilities: Capabilities
+) -> FollowBlock | None:
     if (node := keys.get("follow")) is None or is_off(node.value):
         return None
     if not capabilities.runs_images:
@@ -248,7 +256,7 @@ def _delegated_to(findings: Findings, block: Node, scaling: Node | None) -> str:
     return "" if mode == NATIVE else mode
 
 
-def _parser(
+def _substrate_parser(
     findings: Findings, keys: Mapping[str, Node], parsers: Mapping[str, SubstrateParser]
 ) -> SubstrateParser | None:
     """The parser of the entry's substrate block, if it has one."""
@@ -259,7 +267,7 @@ def _parser(
 
 
 def _check_version(findings: Findings, node: Node, spec: SubstrateSpec | None, version: str) -> None:
-    """Where the block lists versions, the declared one must be among them."""
+    """Report a problem if the substrate block lists versions and the declared version is not among them."""
     if spec is None or not spec.versions or version in spec.versions:
         return
     listed = ", ".join(spec.versions)
@@ -326,7 +334,7 @@ def _block(keys: Mapping[str, Node], capabilities: Capabilities) -> ScalingBlock
     return line.read_line(short, most=capabilities.replicas_max)
 
 
-def _scaling(
+def _effective_scaling(
     keys: Mapping[str, Node], held: ScalingBlock | None, capabilities: Capabilities
 ) -> tuple[ScalingBlock | None, ScalingError | None, tuple[Problem, ...]]:
     if (block := _block(keys, capabilities)) is None:

@@ -44,7 +44,7 @@ class ScalingAdvisor(Protocol):
     """Optional part of a `SubstrateSpec`."""
 
     def scaling_advice(self) -> Sequence[tuple[str, str]]:
-        """What will hinder autoscaling this workload: each warning with its remedy."""
+        """Return a (warning, remedy) pair for each obstacle to autoscaling this workload."""
 
 
 @runtime_checkable

@@ -24,13 +24,15 @@ class Difference(NamedTuple):
 
 def flattened(document: Mapping[str, JsonValue]) -> RevisionSettings:
     """Return each value of a nested document by its path. An entry of a list is identified by its `name`, if any."""
-    return dict(_leaves((), document))
+    return dict(_flatten_settings((), document))
 
 
-def _leaves(path: tuple[str, ...], node: JsonValue) -> Iterator[tuple[tuple[str, ...], str | tuple[str, ...]]]:
+def _flatten_settings(
+    path: tuple[str, ...], node: JsonValue
+) -> Iterator[tuple[tuple[str, ...], str | tuple[str, ...]]]:
     if isinstance(node, Mapping):
         for key, value in node.items():
-            yield from _leaves((*path, key), value)
+            yield from _flatten_settings((*path, key), value)
     elif isinstance(node, str):
         yield path, node
     elif not isinstance(node, Sequence):
@@ -40,7 +42,7 @@ def _leaves(path: tuple[str, ...], node: JsonValue) -> Iterator[tuple[tuple[str,
     else:
         for place, entry in enumerate(node):
             name, value = _named(entry, place)
-            yield from _leaves((*path, name), value)
+            yield from _flatten_settings((*path, name), value)
 
 
 def _named(entry: JsonValue, place: int) -> tuple[str, JsonValue]:
@@ -56,7 +58,8 @@ def differences(before: RevisionSettings, after: RevisionSettings) -> list[Diffe
     variables = {**_variables("before", before), **_variables("after", after)}
     changed = sorted(path for path in before.keys() | after.keys() if before.get(path) != after.get(path))
     return [
-        Difference(".".join(path), _shown(path, before, variables), _shown(path, after, variables)) for path in changed
+        Difference(".".join(path), _masked_value(path, before, variables), _masked_value(path, after, variables))
+        for path in changed
     ]
 
 
@@ -75,7 +78,7 @@ def _is_variable(path: tuple[str, ...]) -> bool:
     return len(path) > 1 and path[-2] in ("env", "httpHeaders")
 
 
-def _shown(path: tuple[str, ...], settings: RevisionSettings, variables: Mapping[str, str]) -> str | None:
+def _masked_value(path: tuple[str, ...], settings: RevisionSettings, variables: Mapping[str, str]) -> str | None:
     value = settings.get(path)
     if value is None:
         return None

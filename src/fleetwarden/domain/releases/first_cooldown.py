@@ -14,11 +14,14 @@ def first_cooldown(
     was_scaled = scaled_at is not None and scaled_at >= (seen.created_at or 0)
     if was_scaled or seen.total > block.max:
         return CooldownView(state=CooldownState.OVER)
-    return cooldown(min(_first_ready(history, seen) or now, now), now, block.first_down_s)
+    return cooldown(min(_first_ready_at(history, seen) or now, now), now, block.first_down_s)
 
 
-def _first_ready(history: History, seen: ObservedService) -> Micros | None:
-    """For a workload that was ready when the plane found it, only the start of its oldest replica is known."""
+def _first_ready_at(history: History, seen: ObservedService) -> Micros | None:
+    """Return when the workload first became ready, or None if that is unknown.
+
+    For a workload that was ready when the plane found it, only the start of its oldest replica is known.
+    """
     started = min((each.started_at for each in seen.instances if each.started_at), default=None)
     ready = [each for each in history.releases if each.ready_at and each.ready_at >= (seen.created_at or 0)]
     if not ready:

@@ -16,9 +16,10 @@ class People(Record):
 
 
 class ReleaseOutcome(Record):
-    """`service` is the member that has failed, and its `release` has the first cause with the program's output.
+    """The outcome of a failed release for its application.
 
-    Versions have their short names.
+    `service` is the member that has failed, and its `release` has the first cause with the program's output. Versions
+    have their short names.
     """
 
     service: str

@@ -351,7 +351,7 @@ def recalled(history: History) -> History:
 
 
 def called_back(history: History, number: int, reason: str, now: Micros) -> History:
-    """Fail a release because its application goes back, and give it a rollback. No watch has given that verdict."""
+    """Fail a release because its application is rolled back, not by a watch, and give it a rollback."""
     release = history.numbered(number)
     assert release is not None
     failed = moved(

@@ -36,7 +36,7 @@ class Target(Record):
 
 
 class Escalate(Record):
-    """No rollback is possible, so a person has to help."""
+    """The result when no rollback is possible, so that a person has to step in."""
 
     reason: str
     unrestorable: bool = False  # a target exists and cannot be restored; `reason` ends with the next step

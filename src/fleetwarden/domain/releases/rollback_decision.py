@@ -37,7 +37,7 @@ class DataEffect(Enum):
 
 
 class PolicyAnswer(Enum):
-    """What policy would do with the rollback."""
+    """The policy's verdict on a proposed rollback."""
 
     ALLOWS = auto()  # unless one of `APPROVAL_RULES` applies
     ASKS = auto()  # it requires approval in any case

@@ -141,14 +141,20 @@ class _Move(Record):
         return cls(action=action, application=application, member=member, own=progress[name], others=others)
 
     def join(self) -> Join | Wait | None:
-        """A member joins unless the update has gone wrong. One that its platform replaces joins when its turn comes."""
+        """Decide whether this member joins the update now, waits, or (None) stays out.
+
+        A member joins unless the update has gone wrong. A member that its platform replaces waits for its turn.
+        """
         if self._first(lambda progress: progress.has_failed or progress.is_recalled) or self._given_up:
             return None
         hold = None if self.member.stepped else self._hold(Stage.REPLACE)
         return hold or Join()
 
     def proceed(self, *, is_late: bool) -> Proceed:
-        """With `is_late`, the other members have had their time to begin."""
+        """Return what this member's rollout may do next.
+
+        With `is_late`, the other members have had their time to begin.
+        """
         return Proceed(
             halt=None if self.own.rollout is None else self._halt(self.own.rollout, is_late=is_late),
             holds={stage: wait for stage in Stage if (wait := self._hold(stage))},
@@ -232,17 +238,20 @@ class _Move(Record):
     # Whom the member waits for
 
     @property
-    def _beside(self) -> tuple[str, ...]:
+    def _stand_in_members(self) -> tuple[str, ...]:
         """The members whose health checks stand in for this member's, and beside which it is replaced.
 
-        That is done after a job, since its old code may fail on the new schema. If all stop, it simply follows them.
+        This applies after a job, since this member's old code may fail on the new schema. If all members stop, it
+        simply follows them.
         """
         has_migrated = bool(self._jobs_elsewhere) or (self.own.rollout is not None and bool(self.own.rollout.jobs))
         return self.member.behind if has_migrated and not self.application.stops_for_s else ()
 
     @property
     def _unproven(self) -> str:
-        checking = ((member.name, progress) for member, progress in self.others.items() if member.name in self._beside)
+        checking = (
+            (member.name, progress) for member, progress in self.others.items() if member.name in self._stand_in_members
+        )
         return next((name for name, progress in checking if not progress.has_passed), "")
 
     def _hold(self, stage: Stage) -> Wait | None:
@@ -254,7 +263,7 @@ class _Move(Record):
                 )
         if stage is not Stage.REPLACE:
             return None
-        leaders = self.member.after if self._beside else (*self.member.after, *self.member.behind)
+        leaders = self.member.after if self._stand_in_members else (*self.member.after, *self.member.behind)
         for member, progress in self.others.items():
             # A one-way member has to replace its replicas, so it does not wait for a member that has given up.
             waiting_is_futile = self._is_one_way and progress.replaces_no_more

@@ -181,14 +181,16 @@ def _judged_by_health(turn: Turn, new: Copy) -> Rollout:
     if new.life not in (Life.STARTING, Life.READY):
         has_ended = new.life is not Life.UNHEALTHY or new.crashes
         how = Halted.ENDED_DURING_START if has_ended and not new.output else Halted.DID_NOT_COME_UP
-        return _failed(turn, how.of(replica=turn.name, state=as_observed(new.detail or new.life.value, new.output)))
+        return _halt_or_retry(
+            turn, how.of(replica=turn.name, state=as_observed(new.detail or new.life.value, new.output))
+        )
     if not turn.elapsed(Verb.START, turn.start_limit_s + turn.view.stable_s):
         return turn.rollout
     late = Failing.NOT_HEALTHY_IN_TIME.of(limit_s=f"{turn.start_limit_s:g}", state=new.detail)
-    return _failed(turn, Halted.DID_NOT_COME_UP.of(replica=turn.name, state=late))
+    return _halt_or_retry(turn, Halted.DID_NOT_COME_UP.of(replica=turn.name, state=late))
 
 
-def _failed(turn: Turn, failure: Reason) -> Rollout:
+def _halt_or_retry(turn: Turn, failure: Reason) -> Rollout:
     """Halt the rollout, or revert this replica and try again later if an outage may explain the failure."""
     rollout = turn.rollout
     outage = shared_outage(rollout, turn.view, turn.situation)

@@ -20,7 +20,10 @@ from fleetwarden.domain.rollouts.views import Precheck, Situation, View, pending
 
 
 class Scope(Record):
-    """What a view has to show at one point of a rollout, besides the replicas. The rest would be costly or outdated."""
+    """The parts that a view must include at one point of a rollout, besides the replicas.
+
+    The other parts would be costly or outdated.
+    """
 
     prechecks: tuple[Precheck, ...]
     backup: bool
@@ -77,7 +80,7 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
         return wait_by(rollout, WaitReason.RISKS, *risks)
     run_by_others = dict.fromkeys(application.jobs, JobProgress.DONE)  # a shared job runs only once
     rollout = replace(rollout, jobs={**run_by_others, **rollout.jobs})
-    if backing_up := _backup(rollout, view, situation):
+    if backing_up := _advance_backup(rollout, view, situation):
         return backing_up
     if view.data is not None:  # the rollout stops for a snapshot
         replicas, first = tuple(each.id for each in view.replicas), pending_replicas(rollout, view)[0]
@@ -112,7 +115,7 @@ def continue_job(rollout: Rollout, job: Job, situation: Situation) -> Decision:
     return decision
 
 
-def _backup(rollout: Rollout, view: View, situation: Situation) -> Decision | None:
+def _advance_backup(rollout: Rollout, view: View, situation: Situation) -> Decision | None:
     """Work on the backup. Return None if the rollout has a fresh backup, or needs none."""
     if view.backup is None or WITHOUT_BACKUP in rollout.confirmed:
         return None

@@ -27,7 +27,7 @@ def judged(rollout: Rollout, view: View, situation: Situation) -> tuple[Rollout,
             reason = Halted.REPLICA_HAS_OTHER_REVISION.of(replica=show_replica(replica.id))
             return halted(rollout, SUPERSEDED, reason), None
     for name, copy in _relapsed(rollout, view).items():
-        rollout, wait = _judge(rollout, name, copy, view, situation)
+        rollout, wait = _judge_relapse(rollout, name, copy, view, situation)
         if wait is not None or rollout.halt is not None:
             return rollout, wait
     return rollout, None
@@ -52,7 +52,9 @@ def suspects(rollout: Rollout, view: View) -> dict[str, Copy]:
     return failed | _relapsed(rollout, view)
 
 
-def _judge(rollout: Rollout, name: str, copy: Copy, view: View, situation: Situation) -> tuple[Rollout, Wait | None]:
+def _judge_relapse(
+    rollout: Rollout, name: str, copy: Copy, view: View, situation: Situation
+) -> tuple[Rollout, Wait | None]:
     """Judge the relapsed copy of the replica `name`: wait for it, accept its restart, or halt the rollout."""
     outage = shared_outage(rollout, view, situation)
     shown = show_replica(name)

@@ -85,7 +85,10 @@ def _get_ready(rollout: Rollout, data: Data, first: Replica, application: Procee
 
 
 def _after_task(rollout: Rollout, data: Data, now: Micros) -> Decision:
-    """Bring the companions back. A restore's locks have to go first, but a copy's cleanup can follow the replicas."""
+    """Bring the companions back after a snapshot task.
+
+    A restore's locks have to be removed first, but a copy's cleanup can follow the replicas.
+    """
     unlocking = tidy(rollout, data) if data.task is Task.RESTORE else None
     return unlocking or _start_databases(rollout, data) or _put_back(rollout, data, now) or Decision(rollout=rollout)
 

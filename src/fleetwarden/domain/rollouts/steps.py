@@ -93,7 +93,7 @@ def next_step(rollout: Rollout, view: View, situation: Situation, work: Work = _
 
 
 def _with_reservation(decision: Decision, view: View, situation: Situation) -> Decision:
-    """Reserve the companions when the stop of the application begins. None of them is stopped during its repair."""
+    """Reserve the companions when the application begins to stop, and delay their stop during a repair."""
     rollout = decision.rollout
     if situation.occupied and decision.step is not None and decision.step.verb is Verb.STOP_DATABASES:
         return wait_by(rollout, WaitReason.HELD, situation.occupied)
@@ -130,7 +130,10 @@ def _counted(rollout: Rollout, view: View) -> Rollout:
 
 
 def _decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
-    """Finish the replica or job in progress first. Then end a halted rollout, or else go on to the next replica."""
+    """Choose the rollout's next step.
+
+    Finish the replica or job in progress first. Then end a halted rollout, or else go on to the next replica.
+    """
     if view.failure is not None:
         rollout = halted(rollout, view.failure.code, view.failure.reason)
     rollout, relapse = relapses.judged(rollout, view, situation)

@@ -14,15 +14,23 @@ from fleetwarden.domain.rollouts.snapshots import Data
 
 def as_viewed(rollout: Rollout, data: Data) -> Rollout:
     """Apply what the substrate shows: the containers as they are now, and the end of the wait for the companions."""
-    found = {key: _recorded(rollout, rollout.containers.get(key), now) for key, now in data.containers.items()}
+    found = {
+        key: _updated_container_record(rollout, rollout.containers.get(key), now)
+        for key, now in data.containers.items()
+    }
     rollout = replace(rollout, containers={**rollout.containers, **found} if rollout.stopped_at else found)
     if rollout.companions is CompanionState.STARTING and data.companion_start is JobState.ENDED:
         return with_companions(rollout, CompanionState.RUNNING)
     return rollout
 
 
-def _recorded(rollout: Rollout, known: StoppedContainer | None, now: StoppedContainer) -> StoppedContainer:
-    """The record of a container follows the substrate until its stop begins. After that, only its gaps are filled."""
+def _updated_container_record(
+    rollout: Rollout, known: StoppedContainer | None, now: StoppedContainer
+) -> StoppedContainer:
+    """Merge the substrate's current view of a container into the rollout's record of it.
+
+    The record follows the substrate until the container's stop begins. After that, only its gaps are filled.
+    """
     is_past_stop = rollout.stage > Stage.STOP
     if known is None:  # if it has appeared since the stop, any run of it is a later one
         return replace(now, run=0) if is_past_stop else now

@@ -64,7 +64,7 @@ class Replica(Record):
 
 
 class Precheck(StrEnum):
-    """What is found out before anything stops. The values say what the rollout does meanwhile."""
+    """A check that runs before anything stops. Each value describes the check in progress."""
 
     PORTS = "probing its ports"
     FILES = "reading its Compose files"
@@ -106,7 +106,7 @@ class View(Record):
 
 
 class Situation(Record):
-    """What bears on a rollout apart from its replicas: the policy, its dependencies and its application."""
+    """A rollout's context apart from its replicas: the policy, its dependencies and its application."""
 
     now: Micros
     block: RolloutBlock = RolloutBlock()

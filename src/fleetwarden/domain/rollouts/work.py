@@ -31,7 +31,10 @@ class Work(Record):
     stopping: int = 0  # see `ObservedService`
 
     def of(self, replica: Replica) -> float:
-        """A replica that is not ready has no work to wait for, and one without a reading is the busiest."""
+        """Return the amount of work that the replica has in progress.
+
+        A replica that is not ready has no work to wait for, and a replica without a reading counts as the busiest.
+        """
         if self.amounts is None or not is_in(replica.old, Life.READY):
             return 0
         return self.amounts.get(replica.id, math.inf)
@@ -66,23 +69,26 @@ def guarded(before: Rollout, decision: Decision, view: View, situation: Situatio
         return decision
     current = [each for each in view.replicas if each.id == after.replica and not each.leftover]
     if after.stage in (Stage.READY, Stage.STOP):  # so that nothing is prepared long before the stop
-        return _unless_busy(decision, before, view.replicas, situation.now, work)
+        return _wait_if_busy(decision, before, view.replicas, situation.now, work)
     if after.replacement is not None and before.replacement is None:
         not_begun = replace(after, replacement=None, replacing=before.replacing, data=before.data)
-        return _unless_busy(decision, not_begun, current, situation.now, work)
+        return _wait_if_busy(decision, not_begun, current, situation.now, work)
     if after.replacement is None or step is None or step.new or step.verb not in (Verb.DRAIN, Verb.STOP):
         return decision
     if (drained_at := after.replacement.done_at.get(Verb.DRAIN)) is None:
-        return _unless_busy(decision, after, current, situation.now, work)
+        return _wait_if_busy(decision, after, current, situation.now, work)
     # Out of rotation it gets no new work, and must not stay so for long.
     drained = replace(after, waiting_since={**after.waiting_since, WaitReason.WORK: drained_at})
-    return _unless_busy(decision, drained, current, situation.now, replace(work, limit_s=FINISH_S, is_declared=False))
+    return _wait_if_busy(decision, drained, current, situation.now, replace(work, limit_s=FINISH_S, is_declared=False))
 
 
-def _unless_busy(
+def _wait_if_busy(
     decision: Decision, waiting: Rollout, replicas: Sequence[Replica], now: Micros, work: Work
 ) -> Decision:
-    """`waiting` is the rollout's state if it waits instead."""
+    """Replace the decision with a wait while these replicas have work in progress.
+
+    `waiting` is the rollout's state for that wait. After the time limit, only declared work is still awaited.
+    """
     busy = {each.id: None if math.isinf(amount) else amount for each in replicas if (amount := work.of(each))}
     if not busy:
         return decision

@@ -147,12 +147,15 @@ def harmless_words(lines: Iterable[str], names: Collection[str] = ()) -> tuple[s
 
 
 def unmasked_tail(lines: Sequence[str], count: int) -> tuple[str, ...]:
-    """The last lines for a decision, which a mask over a host name could change. Never store, send or show them."""
+    """Return the last lines unmasked, for a decision that masking a host name could change.
+
+    Never store, send or show these lines.
+    """
     return tuple(_COLOUR.sub("", line)[:_LINE_MAX] for line in lines[len(lines) - count :])
 
 
 def withheld(remedy: str = "") -> str:
-    """The line in place of output that cannot be masked. `remedy` would make the secrets readable."""
+    """Return the line that replaces output that cannot be masked. `remedy` says how to make the secrets readable."""
     return (
         f"output withheld, since its secrets cannot be read; {remedy and f'{remedy}, or '}label it {OUTPUT_LABEL}=true"
     )

@@ -31,9 +31,9 @@ class SecretSearch:
         self._skeletons: set[str] = set()
         self._fragments: set[str] = set()
         for secret in secrets:
-            self._add(secret)
+            self._add_secret(secret)
 
-    def _add(self, secret: str) -> None:
+    def _add_secret(self, secret: str) -> None:
         raw = secret.encode(errors="replace")
         self._exact |= exact_forms(secret)
         for whole in map(_skeleton, (secret, _without_escapes(secret), raw.hex())):
@@ -47,13 +47,13 @@ class SecretSearch:
     def replace(self, line: str, mask: str) -> str:
         """The line with one mask for each run of overlapping matches."""
         pieces, done = [], 0
-        for start, end in sorted(self._spans(line)) if self._exact else ():
+        for start, end in sorted(self._secret_spans(line)) if self._exact else ():
             if start >= done:
                 pieces += [line[done:start], mask]
             done = max(done, end)
         return "".join(pieces) + line[done:]
 
-    def _spans(self, line: str) -> Iterator[tuple[int, int]]:
+    def _secret_spans(self, line: str) -> Iterator[tuple[int, int]]:
         unescaped = _without_escapes(line)
         exact = [span for span in _occurrences(self._exact, line) if not _is_part_of_word(unescaped, *span)]
         yield from exact

@@ -78,7 +78,10 @@ def is_secret_name(name: str) -> bool:
 
 
 def secret_values(environment: Mapping[str, str]) -> frozenset[str]:
-    """The texts to mask. A name may begin with `ORIGIN/`, to hold the variables of several."""
+    """Return the texts to mask for this environment.
+
+    A name may begin with `ORIGIN/`, so that one mapping can contain the variables of several origins.
+    """
     return frozenset(each for name, value in environment.items() for each in _of(name.rpartition("/")[2], value))
 
 
@@ -102,13 +105,16 @@ def has_named_secret(words: Sequence[str]) -> bool:
 
 
 def _values_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, str]]:
-    """Each value with its name. A word with spaces may be a script, and is searched as a command too."""
+    """Yield a (name, value) pair for each value in a command.
+
+    A word with spaces may be a script, and is searched as a command too.
+    """
     yield from (("secret", password) for password in _short_option_passwords(words))
     for place, (before, word) in enumerate(pairwise(["", *words])):
         option = before if before.startswith("-") and "=" not in before and not word.startswith("-") else ""
         if option:
             yield from [("secret", word)] if is_secret_name(option) else _auth_secret(option, word)
-        yield from _named_in_word(word, is_script=_SCRIPT_OPTION.fullmatch(before) is not None)
+        yield from _secrets_in_word(word, is_script=_SCRIPT_OPTION.fullmatch(before) is not None)
         if len(word.split()) > 1:
             yield from _values_in_command(_shell_words(word), depth - 1) if depth else ()
         elif assignment := _ASSIGNMENT.fullmatch(word):
@@ -118,7 +124,7 @@ def _values_in_command(words: Sequence[str], depth: int) -> Iterator[tuple[str, 
 
 
 def _plain_value(name: str, value: str) -> Iterator[tuple[str, str]]:
-    """A value to judge like that of a variable. Of a login, only the password is a secret."""
+    """Yield a command's value as a variable, unless it is a login, of which only the password is secret."""
     if not (_AUTH_NAME.search(name) or name in _USER_OPTIONS):
         yield name.replace("-", "_"), value
 
@@ -136,8 +142,11 @@ def _short_option_passwords(words: Sequence[str]) -> Iterator[str]:
             yield word
 
 
-def _named_in_word(word: str, *, is_script: bool) -> Iterator[tuple[str, str]]:
-    """Assignments, options, headers, JSON fields and URLs. In `--env=NAME=value`, the value has a name itself."""
+def _secrets_in_word(word: str, *, is_script: bool) -> Iterator[tuple[str, str]]:
+    """Yield the named secrets in a word's assignments, options, headers, JSON fields and URLs.
+
+    In `--env=NAME=value`, the value has a name itself.
+    """
     named = [*_fields(word), *_DEFAULT_VALUE.findall(word)]
     named += [inner for _, value in named for inner in _fields(value)]
     if not is_script and (assignment := _ASSIGNMENT.fullmatch(word)):
@@ -176,26 +185,30 @@ def _shell_words(script: str) -> list[str]:
 
 
 def file_variables(name: str, content: bytes) -> dict[str, str]:
-    """A file's content as variables. It may be a configuration, so of several lines only the values count.
+    """Return a file's content as variables in which to look for secrets.
 
-    A database or another binary file has none: its text is the application's data.
+    A file of several lines may be a configuration, so only its values count. A database or another binary file yields
+    nothing: its text is the application's data.
     """
     if len(content) > FILE_BYTES_MAX or b"\0" in content:
         return {}
     lines = content.decode("utf-8-sig", "replace").strip().splitlines()
     if len(lines) == 1 and (" " not in lines[0] or is_secret_name(name)):
         return {name: lines[0]}
-    values = (each for line in lines for each in _values_in(line.strip()))
+    values = (each for line in lines for each in _values_in_line(line.strip()))
     return {f"{name}/{number}/{key}": value for number, (key, value) in enumerate(values)}
 
 
 def settings_variables(content: bytes) -> dict[str, str]:
-    """The values of a file that may hold secrets. It may also be a script, whose sentences must stay readable."""
+    """Return the values of a file that may contain secrets, without its sentences.
+
+    The file may be a script, whose sentences must stay readable in output.
+    """
     values = file_variables("", content)
     return {name: value for name, value in values.items() if " " not in value or is_secret_name(name)}
 
 
-def _values_in(line: str) -> Iterator[tuple[str, str]]:
+def _values_in_line(line: str) -> Iterator[tuple[str, str]]:
     yield from (fields := list(_fields(line)))
     if " " not in line and (line.endswith("=") or not fields) and not _SECTION.fullmatch(line):
         yield "", line
@@ -208,12 +221,12 @@ def _values_in(line: str) -> Iterator[tuple[str, str]]:
 
 @lru_cache(maxsize=4_096)
 def _of(name: str, value: str) -> frozenset[str]:
-    found = {secret for line in value.splitlines() for secret in _secrets(name, line.strip())}
-    found |= {inner for secret in found for inner in _secrets("", _decoded(secret))}
+    found = {secret for line in value.splitlines() for secret in _secret_candidates(name, line.strip())}
+    found |= {inner for secret in found for inner in _secret_candidates("", _decode_base64(secret))}
     return frozenset(secret for secret in found if len(secret) >= _NAMED_MIN)
 
 
-def _decoded(value: str) -> str:
+def _decode_base64(value: str) -> str:
     """The text that a base64 value holds, or ""."""
     try:
         return base64.b64decode(value, validate=True).decode("ascii").strip()
@@ -221,8 +234,8 @@ def _decoded(value: str) -> str:
         return ""
 
 
-def _secrets(name: str, value: str) -> Iterator[str]:
-    """The value unless it is ordinary, and the parts that a program may take out of it."""
+def _secret_candidates(name: str, value: str) -> Iterator[str]:
+    """Yield the value unless it is ordinary, and the parts that a program may extract from it."""
     if value.startswith("/") and _PATH_NAME.search(name) and not _LONG_RUN.search(value):
         return
     passwords = [*_LOGIN.findall(value), *(part for key, part in _fields(value) if is_secret_name(key))]

@@ -90,12 +90,12 @@ def mask_by_shape(line: str, mask: str, harmless: Collection[str] = ()) -> str:
     if not names:
         for pattern in _CHOSEN_PASSWORDS:
             line = pattern.sub(lambda found: found[1] + mask, line)
-        return _CHUNK.sub(lambda chunk: _masked(chunk[0], mask), line)
+        return _CHUNK.sub(lambda chunk: _mask_chunk(chunk[0], mask), line)
     parts = re.split(rf"(?<![A-Za-z0-9])({'|'.join(map(re.escape, names))})(?![A-Za-z0-9])", line)
     return "".join(part if place % 2 else mask_by_shape(part, mask) for place, part in enumerate(parts))
 
 
-def _masked(chunk: str, mask: str) -> str:
+def _mask_chunk(chunk: str, mask: str) -> str:
     if len(chunk) < _SECRET_MIN:
         return chunk
     pieces, done = [], 0
@@ -124,7 +124,7 @@ def _is_word(token: str) -> bool:
 
 
 def _may_be_secret(tokens: list[str], text: str) -> bool:
-    """Judge a stretch between anchors. `text` is that stretch with its punctuation."""
+    """Whether the tokens between two anchors may be a secret. `text` has them with their punctuation."""
     if not all(_NUMBER.fullmatch(each) or _SHORT_WORD.fullmatch(each) or _CODE.fullmatch(each) for each in tokens):
         return True
     if len(text) >= _PUNCTUATED_MIN and _RARE_PUNCTUATION.search(text):

@@ -89,7 +89,7 @@ def signed_bytes(sample: SentSample) -> bytes:
 
 def judge(sample: SentSample, now: Micros, services: Container[str]) -> tuple[Rejection, str] | None:
     """Validate a sample's content and return any rejection. Attestation and sequence are checked elsewhere."""
-    if (reason := _malformed(sample)) is not None:
+    if (reason := _sample_problem(sample)) is not None:
         return Rejection.MALFORMED, reason
     if (invalid := value_problem(sample.value)) is not None:
         return Rejection(invalid[0]), invalid[1]
@@ -121,7 +121,7 @@ def source_label(source: str) -> str:
     return source if fit else "malformed"
 
 
-def _malformed(sample: SentSample) -> str | None:
+def _sample_problem(sample: SentSample) -> str | None:
     if not _is_source(sample.source):
         return "source is not a valid name: letters, digits, '_', '.', ':', '/', '-', at most 128"
     if problem := name_problem(sample.service):

@@ -44,19 +44,22 @@ USAGE: Final = {  # measured by the substrate, unless a definition or a Promethe
 }
 
 
-def _choices(*sums: str) -> tuple[tuple[Metric, ...], ...]:
-    """Each sum as written, and with the underscores that newer client libraries put in the place of colons."""
+def _metric_choices(*sums: str) -> tuple[tuple[Metric, ...], ...]:
+    """Return the metric choices for these sums, in both of their spellings.
+
+    Newer client libraries put underscores in the place of colons.
+    """
     spellings = (*sums, *(each.replace(":", "_") for each in sums if not each.startswith("llamacpp")))
     return tuple(tuple(Metric(name=name) for name in each.split(" + ")) for each in spellings)
 
 
-_REQUESTS: Final = _choices(
+_REQUESTS: Final = _metric_choices(
     "vllm:num_requests_running + vllm:num_requests_waiting",
     "sglang:num_running_reqs + sglang:num_queue_reqs",
     "llamacpp:requests_processing + llamacpp:requests_deferred",
 )
-_KV_CACHE: Final = _choices("vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage")
-_TOKENS: Final = _choices(
+_KV_CACHE: Final = _metric_choices("vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage")
+_TOKENS: Final = _metric_choices(
     "vllm:generation_tokens_total", "sglang:generation_tokens_total", "llamacpp:tokens_predicted_total"
 )
 _INFERENCE: Final = (
@@ -71,13 +74,14 @@ MEASURED: Final = USAGE | {each.name: each for each in _INFERENCE}  # these need
 
 
 def shipped_signals(service: str) -> Mapping[str, Definition]:
-    """The definitions, bound to that service."""
+    """Return the definitions of the built-in queue signals, bound to `service`."""
     return {
-        name: _definition(name, unit, service) for name, unit in ((QUEUE_DEPTH, "items"), (CONSUMER_LAG, "messages"))
+        name: _queue_gauge_definition(name, unit, service)
+        for name, unit in ((QUEUE_DEPTH, "items"), (CONSUMER_LAG, "messages"))
     }
 
 
-def _definition(name: str, unit: str, service: str) -> Definition:
+def _queue_gauge_definition(name: str, unit: str, service: str) -> Definition:
     return Definition(
         name=name,
         kind=SignalKind.QUEUE,
@@ -93,12 +97,15 @@ def with_shipped(document: SignalsDocument, service: str) -> SignalsDocument:
     """Add the built-in definitions, using the document's first Prometheus if it has one. `service` may be ""."""
     built_in = shipped_signals(service) if service else {}
     if (source := next(iter(document.prometheus), None)) is not None:
-        built_in = {name: _scraped(gauge, source) for name, gauge in built_in.items()}
+        built_in = {name: _via_prometheus(gauge, source) for name, gauge in built_in.items()}
         built_in[_CPU.name] = msgspec.structs.replace(_CPU, source=source)
     return msgspec.structs.replace(document, definitions={**built_in, **document.definitions})
 
 
-def _scraped(gauge: Definition, source: str) -> Definition:
-    """A gauge as a Prometheus has it from /metrics.  Every plane reports the whole queue, so any one will do."""
+def _via_prometheus(gauge: Definition, source: str) -> Definition:
+    """Redefine a built-in gauge as a query to a Prometheus that scrapes /metrics.
+
+    Every plane reports the whole queue, so any plane's series will do.
+    """
     metric = f"fleetwarden_{gauge.name}"
     return msgspec.structs.replace(gauge, source=source, query=f"max({metric})", age_of=metric, series_vary=True)

@@ -53,7 +53,7 @@ def read_busy(findings: Findings, node: Node, *, runs_commands: bool) -> BusyBlo
     if form == "metric":
         block = BusyBlock(scrape=read_scrape(findings, "busy", node, keys, mean=False))
     elif form == "http":
-        block = BusyBlock(document=_document(findings, keys))
+        block = BusyBlock(document=_read_http_json(findings, keys))
     else:
         block = BusyBlock(command=texts(findings, "busy.command", keys["command"]) or ())
         if not runs_commands:
@@ -63,8 +63,8 @@ def read_busy(findings: Findings, node: Node, *, runs_commands: bool) -> BusyBlo
     return block if len(findings.problems) == before else None
 
 
-def _document(findings: Findings, keys: Mapping[str, Node]) -> JsonValueAt | None:
-    """The URL is never quoted in a problem, since its query may hold a key."""
+def _read_http_json(findings: Findings, keys: Mapping[str, Node]) -> JsonValueAt | None:
+    """Parse `busy.http` and `busy.value`. Problems never quote the URL, since its query may contain a key."""
     url = _OWN_URL.fullmatch(keys["http"].text)
     port = int(url[1]) if url and url[1] and url[1].isdecimal() else None
     if url is None or not is_page_path(url[2] or "/") or not (port is None or 0 < port < 2**16):

@@ -39,13 +39,15 @@ def read_lookup(found: Findings, path: str, node: Node, keys: Mapping[str, Node]
         within = text(found, f"{path}.{key}", keys[key], longest=1024) or ""
     if key == "path" and within and not re.fullmatch(r"[/?][!-\"$-~]*", within):
         found.problem(keys[key], f"{path}.path: {quoted(keys[key])} is invalid; expected a path such as /stats?queue=a")
-    lookup = Lookup(form=form, names=_names(found, f"{path}.{form}", keys[form], sql=form == "query"), within=within)
+    lookup = Lookup(
+        form=form, names=_read_names_or_query(found, f"{path}.{form}", keys[form], sql=form == "query"), within=within
+    )
     if credential_problem(lookup.text):
         found.problem(node, f"{path}: it appears to contain a credential, and is stored with decisions: remove that")
     return lookup if len(found.problems) == before else None
 
 
-def _names(found: Findings, path: str, node: Node, *, sql: bool) -> tuple[str, ...]:
+def _read_names_or_query(found: Findings, path: str, node: Node, *, sql: bool) -> tuple[str, ...]:
     if sql:
         query = text(found, path, node, longest=QUERY_BYTES_MAX, lines=True) or ""
         if len(query.encode()) > QUERY_BYTES_MAX:

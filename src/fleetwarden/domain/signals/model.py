@@ -114,9 +114,10 @@ Reading = Sample | NoSample
 
 
 class Lookup(Record):
-    """What a source other than Prometheus counts. `form` is the signal's key, such as `list`, and `names` its values.
+    """The thing that a signal counts in a source other than Prometheus.
 
-    `within` is the consumer group of a stream, or the path of an HTTP request.
+    `form` is the signal's key, such as `list`, and `names` are that key's values. `within` is the consumer group of a
+    stream, or the path of an HTTP request.
     """
 
     form: str
@@ -142,9 +143,10 @@ class Metric(Record):
 
 
 class Scrape(Record, dict=True):
-    """What the source `replicas` reads from each replica: the sum of the first of `choices` that its page has.
+    """The metrics that the source `replicas` reads from each replica's metrics page.
 
-    A counter gives its rate per second over `range_s`. Without `port` and `path`, the replica's own apply.
+    The value is the sum of the first of `choices` that the page has. A counter gives its rate per second over
+    `range_s`. Without `port` and `path`, the replica's own apply.
     """
 
     choices: tuple[tuple[Metric, ...], ...] = ()

@@ -96,17 +96,17 @@ def read_signals_file(node: Node, *, digest: str = "", default_url: str = "") ->
     version = keys.get("version")
     if version is not None and not is_version_1(version):
         found.problem(version, f"version: {quoted(version)} is unknown, this release reads version: 1")
-    sources = _sources(found, keys.get("sources"))
+    sources = _read_sources(found, keys.get("sources"))
     for name, source in without_a_file(default_url).sources.items():
         sources.setdefault(name, source)
-    definitions = _definitions(found, keys.get("signals"), sources)
-    attestation = _attestation(found, keys.get("attestation"))
+    definitions = _read_definitions(found, keys.get("signals"), sources)
+    attestation = _read_attestation_keys(found, keys.get("attestation"))
     caps = read_caps(found, keys.get("caps"))
     found.raise_if_any(f"{node.file} cannot be used")
     return SignalsDocument(sources=sources, definitions=definitions, keys=attestation, caps=caps, digest=digest)
 
 
-def _mapping(found: Findings, node: Node | None, what: str, limit: int) -> tuple[tuple[Node, Node], ...]:
+def _named_mappings(found: Findings, node: Node | None, what: str, limit: int) -> tuple[tuple[Node, Node], ...]:
     if node is None or node.value is None:
         return ()
     if not node.mapping:
@@ -131,9 +131,9 @@ def _mapping(found: Findings, node: Node | None, what: str, limit: int) -> tuple
     return tuple(pairs)
 
 
-def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
+def _read_sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
     sources = {}
-    for key, value in _mapping(found, node, "sources", SOURCES_MAX):
+    for key, value in _named_mappings(found, node, "sources", SOURCES_MAX):
         name, path = str(key.value), f"sources.{key.value}"
         if name == PUSHED:
             found.problem(key, f"{path}: that name is for samples that services push; it needs no entry")
@@ -144,22 +144,22 @@ def _sources(found: Findings, node: Node | None) -> dict[str, SourceSpec]:
     return sources
 
 
-def _definitions(found: Findings, node: Node | None, sources: Mapping[str, SourceSpec]) -> dict[str, Definition]:
+def _read_definitions(found: Findings, node: Node | None, sources: Mapping[str, SourceSpec]) -> dict[str, Definition]:
     definitions = {}
-    for key, value in _mapping(found, node, "signals", SIGNALS_MAX):
+    for key, value in _named_mappings(found, node, "signals", SIGNALS_MAX):
         own = Findings()
-        definition = _definition(own, str(key.value), value, sources)
+        definition = _read_definition(own, str(key.value), value, sources)
         found.problems += own.problems
         if definition is not None:
             definitions[definition.name] = definition
     return definitions
 
 
-def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, SourceSpec]) -> Definition | None:
+def _read_definition(own: Findings, name: str, node: Node, sources: Mapping[str, SourceSpec]) -> Definition | None:
     path = f"signals.{name}"
     keys = own.keys(node, _SIGNAL)
     if _is_scraped(keys, sources):
-        return _scraped_definition(own, name, node, keys)
+        return _read_scraped_definition(own, name, node, keys)
     _refuse(own, path, keys, set(SCRAPE_KEYS) - {"path"}, f"it needs source: {REPLICAS}")
     source = _source_of(own, path, node, keys.get("source"), sources)
     direct = source is not None and source in sources and sources[source].type is not SourceType.PROMETHEUS
@@ -212,7 +212,7 @@ def _definition(own: Findings, name: str, node: Node, sources: Mapping[str, Sour
 
 
 def _is_scraped(keys: Mapping[str, Node], sources: Mapping[str, SourceSpec]) -> bool:
-    """A declared source keeps the name `replicas`."""
+    """Whether the signal is scraped from replicas. A declared source named `replicas` takes precedence."""
     return keys["source"].value == REPLICAS and REPLICAS not in sources if "source" in keys else "metric" in keys
 
 
@@ -221,7 +221,7 @@ def _refuse(own: Findings, path: str, keys: Mapping[str, Node], unfit: Collectio
         own.problem(keys[key], f"{path}.{key}: {why}")
 
 
-def _scraped_definition(own: Findings, name: str, node: Node, keys: Mapping[str, Node]) -> Definition | None:
+def _read_scraped_definition(own: Findings, name: str, node: Node, keys: Mapping[str, Node]) -> Definition | None:
     path, general = f"signals.{name}", ("source", "kind", "aggregation", "unit", "max_age_s", "services")
     _refuse(own, path, keys, keys.keys() - {*general, *SCRAPE_KEYS}, f"not for the source {REPLICAS}; remove it")
     choices: dict[str, str | None] = dict(_DIRECT_DEFAULTS)
@@ -262,7 +262,10 @@ def _services(own: Findings, about: str, node: Node | None) -> tuple[str, ...]:
 def _source_of(
     own: Findings, about: str, node: Node, named: Node | None, sources: Mapping[str, SourceSpec]
 ) -> str | None:
-    """The named source, else the first Prometheus, else the first of all. None if the named one is unknown."""
+    """Return the signal's source: the named one, else the first Prometheus, else the first declared.
+
+    Return None if the named source is unknown.
+    """
     source = None if named is None else text(own, f"{about}.source", named)
     if named is not None and source is not None and source != PUSHED and source not in sources:
         own.problem(named, f"{about}.source: {source!r} is not one of {', '.join([*sources, PUSHED, REPLICAS])}")
@@ -313,15 +316,15 @@ def _no_credentials(own: Findings, about: str, keys: Mapping[str, Node]) -> None
             own.problem(keys[field], f"{about}.{field}: {problem}")
 
 
-def _attestation(found: Findings, node: Node | None) -> dict[str, tuple[AttestationKey, ...]]:
+def _read_attestation_keys(found: Findings, node: Node | None) -> dict[str, tuple[AttestationKey, ...]]:
     keys_by_source = {}
-    for key, value in _mapping(found, node, "attestation", 1024):
+    for key, value in _named_mappings(found, node, "attestation", 1024):
         path = f"attestation.{key.value}"
         keys = found.keys(value, ("keys",))
         if "keys" not in keys or not keys["keys"].is_list or not 1 <= len(keys["keys"].items()) <= 8:
             found.problem(value, f"{path}: keys is a list of 1 to 8 keys, such as [{{id: k1, hmac_file: secret.txt}}]")
             continue
-        kept = [_key(found, f"{path}.keys[{n}]", item) for n, item in enumerate(keys["keys"].items())]
+        kept = [_read_attestation_key(found, f"{path}.keys[{n}]", item) for n, item in enumerate(keys["keys"].items())]
         good = [candidate for candidate in kept if candidate is not None]
         if len({candidate.id for candidate in good}) != len(good):
             found.problem(value, f"{path}: two keys have the same id")
@@ -329,7 +332,7 @@ def _attestation(found: Findings, node: Node | None) -> dict[str, tuple[Attestat
     return keys_by_source
 
 
-def _key(found: Findings, about: str, node: Node) -> AttestationKey | None:
+def _read_attestation_key(found: Findings, about: str, node: Node) -> AttestationKey | None:
     if not node.mapping:
         found.problem(node, f"{about}: {described(node)}, expected a mapping")
         return None

@@ -117,7 +117,7 @@ class SignalQuery(Record):
     kinds: tuple[SignalKind, ...] = ()
 
     def digest(self) -> str:
-        """`sha256:` and 64 hex digits of the whole record in canonical JSON."""
+        """The SHA-256 of the whole query in canonical JSON, as `sha256:` and 64 hex digits."""
         return digest(msgspec.to_builtins(self))
 
 
@@ -140,7 +140,7 @@ def credential_problem(text: str) -> str | None:
 
 def query_problem(query: SignalQuery, caps: SignalCaps = GLOBAL_CAPS) -> tuple[SignalFault, str] | None:
     """Return why the query is invalid or exceeds `caps`, or None."""
-    if (reason := _malformed(query)) is not None:
+    if (reason := _query_problem(query)) is not None:
         return SignalFault.MALFORMED_QUERY, reason
     if (reason := credential_problem(query.text)) is not None:
         return SignalFault.CREDENTIALS, f"text: {reason}"
@@ -157,7 +157,7 @@ def query_problem(query: SignalQuery, caps: SignalCaps = GLOBAL_CAPS) -> tuple[S
     return None
 
 
-def _malformed(query: SignalQuery) -> str | None:
+def _query_problem(query: SignalQuery) -> str | None:
     if not query.text or len(query.text.encode("utf-8", "replace")) > TEXT_BYTES_MAX:
         return f"text must be 1 to {TEXT_BYTES_MAX:,} bytes"
     if not (math.isfinite(query.timeout_s) and query.timeout_s > 0):

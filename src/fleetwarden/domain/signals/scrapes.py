@@ -29,7 +29,10 @@ def scraped(
     unit: str = "items",
     aggregation: Aggregation = Aggregation.FLEET_TOTAL,
 ) -> Definition:
-    """Define a signal of this source. It knows which replicas have answered, so no series need to be counted."""
+    """Define a signal that is scraped from each replica.
+
+    That source knows which replicas have responded, so no series need to be counted.
+    """
     return Definition(
         name=name,
         kind=kind,
@@ -50,7 +53,7 @@ def read_scrape(found: Findings, path: str, node: Node, keys: Mapping[str, Node]
     if "metric" not in keys:
         found.problem(node, f"{path}: a signal of the source {REPLICAS} needs metric, such as jobs_waiting")
         return None
-    metrics = _metrics(found, f"{path}.metric", keys["metric"])
+    metrics = _read_metrics(found, f"{path}.metric", keys["metric"])
     port = whole(found, f"{path}.port", keys["port"], 1, 65_535) if "port" in keys else None
     page = (text(found, f"{path}.path", keys["path"], longest=1024) or "") if "path" in keys else ""
     if page and not is_page_path(page):
@@ -69,7 +72,7 @@ def is_page_path(path: str) -> bool:
     return re.fullmatch(r"(/[\w~-][\w.~-]*)*/?", path, re.ASCII) is not None and bool(path)
 
 
-def _metrics(found: Findings, path: str, node: Node) -> tuple[Metric, ...]:
+def _read_metrics(found: Findings, path: str, node: Node) -> tuple[Metric, ...]:
     items = node.items() if node.is_list else (node,)
     if not 1 <= len(items) <= METRICS_MAX:
         found.problem(node, f"{path}: expected a metric, or a list of 1 to {METRICS_MAX}")

@@ -57,20 +57,20 @@ class SourceSpec(Record):
 
 
 def read_source(found: Findings, name: str, node: Node) -> SourceSpec:
-    """Parse one source. After a problem, the result only lets the signals that name it be checked."""
+    """Parse one source. After a problem, the result serves only to check the signals that name the source."""
     path, keys = f"sources.{name}", found.keys(node, _KEYS)
     url = (text(found, f"{path}.url", keys["url"]) or "") if "url" in keys else ""
     if "url" not in keys:
         found.problem(node, f"{path}: url is missing, such as http://127.0.0.1:9090")
     scheme = url.partition("://")[0] if "://" in url else "http"
-    kind = _type(found, path, keys, scheme)
+    kind = _read_source_type(found, path, keys, scheme)
     if url and (kind, scheme) in _FORMS:
         if problem := url_problem(url) if scheme.startswith("http") else _server_url_problem(url):
             found.problem(keys["url"], f"{path}.url: {problem}")
         allowed = ("url", "type", *_FORMS[kind, scheme])
         for key in (key for key in keys if key not in allowed):
             found.problem(keys[key], f"{path}.{key}: not for {kind} at {scheme}://; expected {', '.join(allowed)}")
-    basic = _part(found, keys, "basic", path, ("username", "password_file"), all_needed=True)
+    basic = _read_text_mapping(found, keys, "basic", path, ("username", "password_file"), all_needed=True)
     if basic and "bearer_file" in keys:
         found.problem(keys["bearer_file"], f"{path}: bearer_file and basic are mutually exclusive")
     texts: dict[str, str] = {
@@ -95,7 +95,7 @@ def read_source(found: Findings, name: str, node: Node) -> SourceSpec:
     )
 
 
-def _type(found: Findings, path: str, keys: Mapping[str, Node], scheme: str) -> SourceType:
+def _read_source_type(found: Findings, path: str, keys: Mapping[str, Node], scheme: str) -> SourceType:
     named = word(found, f"{path}.type", keys["type"], [kind.value for kind in SourceType]) if "type" in keys else None
     forms = [form for form in _FORMS if named in (None, form[0])]
     kind = next((kind for kind, known in forms if known == scheme), None)
@@ -137,7 +137,7 @@ def _server_url_problem(url: str) -> str | None:
 
 def read_tls(found: Findings, keys: Mapping[str, Node], path: str) -> dict[str, str]:
     """The file names under the optional `tls` key."""
-    tls = _part(found, keys, "tls", path, ("ca_file", "cert_file", "key_file"))
+    tls = _read_text_mapping(found, keys, "tls", path, ("ca_file", "cert_file", "key_file"))
     if "cert_file" in tls and "key_file" not in tls:
         found.problem(keys["tls"], f"{path}.tls: a cert_file needs its key_file")
     return tls
@@ -158,7 +158,7 @@ def read_headers(found: Findings, keys: Mapping[str, Node], path: str) -> tuple[
     return tuple((name.text, value.text) for name, value in node.pairs())
 
 
-def _part(
+def _read_text_mapping(
     found: Findings,
     keys: Mapping[str, Node],
     name: str,

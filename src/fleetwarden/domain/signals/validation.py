@@ -56,23 +56,23 @@ def check(
     it only once. Without a `definition`, only the sample's own metadata is checked.
     """
     if reading is None:
-        return _none(pair, SampleFault.MISSING, "the provider returned no sample for it")
+        return _build_no_sample(pair, SampleFault.MISSING, "the provider returned no sample for it")
     if isinstance(reading, NoSample):
         return reading
-    if (problem := _no_sample(reading)) is not None:  # a faulty provider affects only this pair
-        return _none(pair, SampleFault.MISMATCH, problem)
+    if (problem := _sample_type_problem(reading)) is not None:  # a faulty provider affects only this pair
+        return _build_no_sample(pair, SampleFault.MISMATCH, problem)
     if reading.service != pair.service or reading.signal != pair.signal:
         message = f"the sample is for {reading.signal} of {reading.service}"
-        return _none(pair, SampleFault.MISMATCH, message, reading, now)
+        return _build_no_sample(pair, SampleFault.MISMATCH, message, reading, now)
     if (invalid := value_problem(reading.value)) is not None:
-        return _none(pair, *invalid, reading, now)
-    if definition is not None and (problem := _mismatch(reading, definition)) is not None:
-        return _none(pair, SampleFault.MISMATCH, problem, reading, now)
+        return _build_no_sample(pair, *invalid, reading, now)
+    if definition is not None and (problem := _definition_mismatch(reading, definition)) is not None:
+        return _build_no_sample(pair, SampleFault.MISMATCH, problem, reading, now)
     max_age_s = AGE_MAX_S if definition is None else min(AGE_MAX_S, definition.max_age_s)
     if (invalid := age_problem(now - reading.observed_at, max_age_s)) is not None:
-        return _none(pair, *invalid, reading, now)
+        return _build_no_sample(pair, *invalid, reading, now)
     if reading.observed_at < last_used:
-        return _none(pair, SampleFault.REPLAYED, "it is older than the last one that was used", reading, now)
+        return _build_no_sample(pair, SampleFault.REPLAYED, "it is older than the last one that was used", reading, now)
     return reading
 
 
@@ -96,7 +96,7 @@ def age_problem(age: Micros, max_age_s: float) -> tuple[SampleFault, str] | None
     return None
 
 
-def _no_sample(reading: object) -> str | None:
+def _sample_type_problem(reading: object) -> str | None:
     """Type-check a provider's result at run time. Return the error or None."""
     if not isinstance(reading, Sample):
         return f"the provider returned {type(reading).__name__}, which is not a sample"
@@ -115,7 +115,7 @@ def _no_sample(reading: object) -> str | None:
     return None
 
 
-def _mismatch(sample: Sample, definition: Definition) -> str | None:
+def _definition_mismatch(sample: Sample, definition: Definition) -> str | None:
     for name in ("aggregation", "unit", "scope"):
         declared, actual = getattr(definition, name), getattr(sample, name)
         if declared != actual:
@@ -123,7 +123,7 @@ def _mismatch(sample: Sample, definition: Definition) -> str | None:
     return None
 
 
-def _none(
+def _build_no_sample(
     pair: Pair, fault: SampleFault, reason: str, sample: Sample | None = None, now: Micros | None = None
 ) -> NoSample:
     age = None if sample is None or now is None else seconds(now - sample.observed_at)

@@ -21,7 +21,10 @@ _PATTERN = re.compile(r"(?:[\w.*?-]|\[!?[\w.-]+])+", re.ASCII)
 
 
 class Track(StrEnum):
-    """`digest` follows a moving tag. The others name the largest part of a version that may change."""
+    """The kind of image update that a service follows.
+
+    `digest` follows a moving tag. The other tracks name the largest part of a version that may change.
+    """
 
     DIGEST = auto()
     PATCH = auto()
@@ -30,10 +33,11 @@ class Track(StrEnum):
 
 
 class FollowBlock(Record):
-    """`min_age_s` counts from when the plane first saw a digest. `of_selector`: it is set for a whole selector.
+    """A service's `follow:` block: which new images are proposed, and when.
 
-    `include` and `exclude` are globs for version tags, and `at_most` a moving tag whose version is the highest allowed.
-    The services of one `set` take a version together. `held` says why a label keeps them from being proposed.
+    `min_age_s` counts from when the plane first saw a digest. `of_selector` means that the block is set for a whole
+    selector. `include` and `exclude` are globs for version tags, and `at_most` is a moving tag whose version is the
+    highest allowed. The services of one `set` take a version together. `held` says why a label blocks proposals.
     """
 
     track: Track
@@ -70,8 +74,10 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
         return None
     track = word(findings, "follow track" if node.mapping else "follow", keys["track"], [each.value for each in Track])
     spans = {name: number(findings, f"follow {name}", keys[name], *RANGES[name]) for name in RANGES if name in keys}
-    include, exclude = (_patterns(findings, f"follow {name}", keys.get(name)) for name in ("include", "exclude"))
-    at_most = _moving_tag(findings, keys["at_most"]) if "at_most" in keys else ""
+    include, exclude = (
+        _read_tag_patterns(findings, f"follow {name}", keys.get(name)) for name in ("include", "exclude")
+    )
+    at_most = _read_at_most(findings, keys["at_most"]) if "at_most" in keys else ""
     together = text(findings, "follow set", keys["set"], longest=128) if "set" in keys else ""
     notify_only = keys["notify_only"].value if "notify_only" in keys else False
     if not isinstance(notify_only, bool):
@@ -85,7 +91,7 @@ def read_follow(findings: Findings, node: Node) -> FollowBlock | None:
     return replace(block, notify_only=notify_only is True, **{name: float(span or 0) for name, span in spans.items()})
 
 
-def _moving_tag(findings: Findings, node: Node) -> str:
+def _read_at_most(findings: Findings, node: Node) -> str:
     if is_off(node.value):
         return NO_CEILING
     tag = text(findings, "follow at_most", node, longest=128) or ""
@@ -94,7 +100,7 @@ def _moving_tag(findings: Findings, node: Node) -> str:
     return tag
 
 
-def _patterns(findings: Findings, name: str, node: Node | None) -> tuple[str, ...]:
+def _read_tag_patterns(findings: Findings, name: str, node: Node | None) -> tuple[str, ...]:
     if node is None:
         return ()
     items = node.items() if node.is_list else (node,)

@@ -45,7 +45,10 @@ class SnapshotBlock(Record):
 
 
 class RolloutBlock(Record):
-    """`steps` are replica counts, or shares such as "50%". An empty `order` or a `drain_s` of None is the default."""
+    """A service's `rollout:` block: the order and pace in which its replicas are replaced.
+
+    `steps` are replica counts, or shares such as "50%". An empty `order` or a `drain_s` of None is the default.
+    """
 
     order: str = ""
     steps: tuple[int | str, ...] = ()
@@ -89,8 +92,8 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
     for name in filter(keys.__contains__, () if stepped and adopts else _OF_CONTAINERS):
         findings.problem(keys[name], f"rollout {name} is for containers and Compose services: {_OF_CONTAINERS[name]}")
     jobs = word(findings, "rollout jobs", keys["jobs"], ("ask", "run")) if "jobs" in keys else "ask"
-    backup = _before(findings, keys["before"]) if "before" in keys and stepped and adopts else None
-    snapshot = _snapshot(findings, keys) if "snapshot" in keys and stepped and adopts else SnapshotBlock()
+    backup = _read_before(findings, keys["before"]) if "before" in keys and stepped and adopts else None
+    snapshot = _read_snapshot(findings, keys) if "snapshot" in keys and stepped and adopts else SnapshotBlock()
     if "roll_back_external" in keys and not adopts:
         findings.problem(keys["roll_back_external"], "rollout roll_back_external: no other tool releases this service")
     order = word(findings, "rollout order", keys["order"], (START_FIRST, STOP_FIRST)) if "order" in keys else ""
@@ -121,7 +124,7 @@ def read_rollout(findings: Findings, node: Node, *, stepped: bool, adopts: bool)
     )
 
 
-def _before(findings: Findings, node: Node) -> Before | None:
+def _read_before(findings: Findings, node: Node) -> Before | None:
     keys = findings.keys(node, ("command", "service", "timeout_s")) if node.mapping else {}
     if "command" not in keys:
         findings.problem(node, "rollout before: expected a block such as {command: [sh, -c, ./backup.sh]}")
@@ -136,7 +139,7 @@ def _before(findings: Findings, node: Node) -> Before | None:
     return Before(command=command or (), service=service or "", timeout_s=limit or BEFORE_S)
 
 
-def _snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock | None:
+def _read_snapshot(findings: Findings, block: Mapping[str, Node]) -> SnapshotBlock | None:
     node = block["snapshot"]
     if node.value is False or node.value == "off":
         return None

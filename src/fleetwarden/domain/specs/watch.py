@@ -77,8 +77,8 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
     for name, span in (("grace_s", grace), ("poll_s", poll)):
         if window is not None and span is not None and span >= window:
             findings.problem(keys[name], f"watch {name}: {span:g} s leave nothing of a window of {window:g} s")
-    checks = _checks(findings, keys["checks"]) if "checks" in keys else ()
-    http = _url(findings, keys["http"]) if "http" in keys else ""
+    checks = _read_checks(findings, keys["checks"]) if "checks" in keys else ()
+    http = _read_url(findings, keys["http"]) if "http" in keys else ""
     if "port" in keys and not isinstance(keys["port"].value, bool):
         findings.problem(keys["port"], f"watch port: {quoted(keys['port'])} is neither true nor false")
     if len(findings.problems) > before:
@@ -87,7 +87,7 @@ def read_watch(findings: Findings, node: Node) -> WatchBlock | None:
     return WatchBlock(window_s=window, poll_s=poll, grace_s=grace, checks=checks, http=http, port=port)
 
 
-def _url(findings: Findings, node: Node) -> str:
+def _read_url(findings: Findings, node: Node) -> str:
     with suppress(ValueError):
         url = node.value if isinstance(node.value, str) else ""
         if _URL.fullmatch(url) and (parts := urlsplit(url)).hostname and parts.port != 0:
@@ -97,7 +97,7 @@ def _url(findings: Findings, node: Node) -> str:
     return ""
 
 
-def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
+def _read_checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
     if not node.is_list:
         findings.problem(node, f"watch checks: {described(node)}, expected a list of {{signal, max}}")
         return ()
@@ -105,7 +105,7 @@ def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
         findings.problem(node, f"watch checks: {len(node.items())} of them, the limit is {CHECKS_MAX}")
     found: list[SignalCheck] = []
     for item in node.items():
-        check = _check(findings, item)
+        check = _read_check(findings, item)
         if check is not None and any(check.signal == other.signal for other in found):
             findings.problem(item, f"watch checks: {check.signal} appears twice")
         elif check is not None:
@@ -113,7 +113,7 @@ def _checks(findings: Findings, node: Node) -> tuple[SignalCheck, ...]:
     return tuple(found)
 
 
-def _check(findings: Findings, node: Node) -> SignalCheck | None:
+def _read_check(findings: Findings, node: Node) -> SignalCheck | None:
     if not node.mapping:
         findings.problem(node, f"watch checks: {described(node)}, expected {{signal: NAME, max: N}}")
         return None

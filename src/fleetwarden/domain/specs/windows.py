@@ -64,7 +64,7 @@ class MaintenanceWindow:
         return set().union(*mine.values()) <= set().union(*theirs.values())
 
     def _minutes_by_day(self) -> dict[int, set[int]]:
-        """The minutes of the week in which it is open, by the day on which it opens."""
+        """The minutes of the week in which the window is open, by the day on which it opens."""
         end = self.end_minute + MINUTES_A_DAY * (self.end_minute < self.start_minute)
         minutes, week = range(self.start_minute, end), len(DAYS) * MINUTES_A_DAY
         return {day: {(day * MINUTES_A_DAY + minute) % week for minute in minutes} for day in self.days}
@@ -139,11 +139,11 @@ class MaintenanceWindow:
                 if begin < at <= end:
                     yield at
             day += _ONE_DAY
-        jump = self._jump(begin, end)
+        jump = self._offset_change_at(begin, end)
         if jump is not None:
             yield jump
 
-    def _jump(self, begin: Micros, end: Micros) -> Micros | None:
+    def _offset_change_at(self, begin: Micros, end: Micros) -> Micros | None:
         """The second at which the zone's offset changes between `begin` and `end`, if it does."""
         before = self._offset(begin)
         if self._offset(end) == before:
@@ -173,7 +173,7 @@ _NAME = "maintenance_window"
 
 
 def read_window(node: Node, findings: Findings) -> MaintenanceWindow | None:
-    """The window, or None with the problem in `findings`."""
+    """Parse a maintenance window, or add its problems to `findings` and return None."""
     before = len(findings.problems)
     if not node.mapping:
         hours = _hours(node, _NAME, findings)
@@ -182,9 +182,9 @@ def read_window(node: Node, findings: Findings) -> MaintenanceWindow | None:
     if "hours" not in parts:
         findings.problem(node, f'{_NAME} has no hours, such as "22:00-04:00"')
     hours = _hours(parts["hours"], f"{_NAME}.hours", findings) if "hours" in parts else None
-    zone_name, zone = _zone(parts["zone"], findings) if "zone" in parts else ("UTC", UTC)
-    days = _days(parts["days"], findings) if "days" in parts else frozenset(range(len(DAYS)))
-    except_dates = _dates(parts["except"], findings) if "except" in parts else frozenset[date]()
+    zone_name, zone = _read_zone(parts["zone"], findings) if "zone" in parts else ("UTC", UTC)
+    days = _read_days(parts["days"], findings) if "days" in parts else frozenset(range(len(DAYS)))
+    except_dates = _read_except_dates(parts["except"], findings) if "except" in parts else frozenset[date]()
     if hours is None or len(findings.problems) > before:
         return None
     return MaintenanceWindow(
@@ -219,7 +219,7 @@ def _hours(node: Node, name: str, findings: Findings) -> tuple[int, int] | None:
     return start, end
 
 
-def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
+def _read_zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
     name = node.value
     if name == "UTC":
         return "UTC", UTC
@@ -235,7 +235,7 @@ def _zone(node: Node, findings: Findings) -> tuple[str, tzinfo]:
     return "UTC", UTC
 
 
-def _days(node: Node, findings: Findings) -> frozenset[int]:
+def _read_days(node: Node, findings: Findings) -> frozenset[int]:
     name = f"{_NAME}.days"
     if not node.is_list or not node.items():
         reason = "an empty list is never open" if node.is_list else f"{quoted(node)} is not a list"
@@ -254,7 +254,7 @@ def _days(node: Node, findings: Findings) -> frozenset[int]:
     return frozenset(days)
 
 
-def _dates(node: Node, findings: Findings) -> frozenset[date]:
+def _read_except_dates(node: Node, findings: Findings) -> frozenset[date]:
     name = f"{_NAME}.except"
     if not node.is_list:
         findings.problem(node, f'{name}: {quoted(node)} is not a list of dates such as ["2027-12-24"]')
@@ -264,7 +264,7 @@ def _dates(node: Node, findings: Findings) -> frozenset[date]:
         return frozenset()
     dates: set[date] = set()
     for item in node.items():
-        day = _date(item.value)
+        day = _parse_date(item.value)
         if day is None:
             findings.problem(item, f'{name}: {quoted(item)} is not a date such as "2027-12-24"')
         else:
@@ -272,7 +272,7 @@ def _dates(node: Node, findings: Findings) -> frozenset[date]:
     return frozenset(dates)
 
 
-def _date(value: object) -> date | None:
+def _parse_date(value: object) -> date | None:
     if not isinstance(value, str) or not _DATE.fullmatch(value):
         return None
     try:

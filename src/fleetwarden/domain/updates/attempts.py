@@ -67,7 +67,7 @@ def attempt_of(
         return Attempt(stage=Stage.IN_PROGRESS, reason=change.reason)
     for approval in approvals:
         if digest_in(str(approval.request.params.get("version", ""))) == digest:
-            return _requested(approval)
+            return _attempt_of_approval(approval)
     if digest not in follower.image.digests:
         return _absent(history, follower, digest)
     if awaited:
@@ -83,7 +83,7 @@ def release_of_tag(history: History, follower: Follower) -> Release | None:
     return release if running_revisions(follower.observed) == [release.revision] else None
 
 
-def _requested(approval: ActionApproval) -> Attempt:
+def _attempt_of_approval(approval: ActionApproval) -> Attempt:
     if approval.status is not ApprovalState.PENDING:
         return Attempt(stage=Stage.IN_PROGRESS, reason="it is approved", approval=approval.id)
     facts = approval.request.evidence.facts

@@ -38,10 +38,10 @@ class Follower(Record):
 
 
 def follower_of(service: Service, observed: ObservedService | None) -> Follower | Update:
-    """The follower, or its state if there is nothing to look up."""
+    """Return the service as a follower, or its update state if there is no image to look up."""
     block = service.follow
     assert block is not None
-    running = "" if observed is None else observed.version or _version_of_mixture(observed)
+    running = "" if observed is None else observed.version or _version_of_mixed_replicas(observed)
 
     def state(state: UpdateState, reason: str, verb: Verb | None = None) -> Update:
         update = Update(service=service.name, group=service.group, track=block.track, running=running)
@@ -71,8 +71,8 @@ def follower_of(service: Service, observed: ObservedService | None) -> Follower 
     return state(UpdateState.ERROR, "its image was built or loaded locally, so it is never replaced from a registry")
 
 
-def _version_of_mixture(observed: ObservedService) -> str:
-    """The one that has served on all replicas, if it still runs."""
+def _version_of_mixed_replicas(observed: ObservedService) -> str:
+    """Return a running version that has served on all replicas, or else the first replica's version."""
     running = [each.version for each in observed.instances]
     return next((each.version for each in observed.revisions if each.version in running), "".join(running[:1]))
 
@@ -88,7 +88,10 @@ def same_image(image: Image, digests: Iterable[str], follower: Follower, reposit
 
 
 def compared(follower: Follower, repository: Repository | None, now: Micros) -> tuple[Update, Image | None]:
-    """The follower's state, with the new image if there is one. It is `available` once nothing here holds it."""
+    """Compare a follower with its repository; return its update state and the new image, if any.
+
+    The state is `available` if nothing in this comparison blocks the update.
+    """
     service, reference = follower.service, follower.reference
     images = () if repository is None else filter(None, map(repository.images.get, follower.image.digests))
     running = next(iter(images), Image(digest=""))

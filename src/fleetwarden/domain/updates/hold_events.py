@@ -137,7 +137,10 @@ def _hold_of_release(history: History, release: Release, digest: str, number: st
 
 
 def _is_taken_back_by_person(release: Release, successor: Release | None) -> bool:
-    """A release that failed does not count, since its rebuild may be the fix."""
+    """Whether a person aborted the release or rolled it back.
+
+    The rollback of a release that failed does not count, since its rebuild may be the fix.
+    """
     if release.cause is FailureCause.ABORTED:
         return not release.cleared
     return successor is not None and successor.is_rollback and successor.undoes is None and not release.has_failed

@@ -86,7 +86,7 @@ class Hold(Record, omit_defaults=True):
 
 
 def applying(holds: Iterable[Hold], update: Update, now: Micros, checked_at: Micros = 0) -> list[Hold]:
-    """Return those of a service's holds that hold its update now, the one to show first."""
+    """Return the holds that block this update now, starting with the hold to display."""
     found = (each for each in holds if each.stands(now, checked_at) and each.covers(update))
     return sorted(found, key=lambda each: each.rank)
 

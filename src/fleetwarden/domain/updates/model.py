@@ -37,7 +37,7 @@ class Image(Record):
         return best_label(self.version, self.variable, self.built_at)
 
     def manifest_for(self, platform: str) -> str:
-        """The digest of the manifest that runs there, or ""."""
+        """Return the digest of the manifest that runs on `platform`, or ""."""
         if platform in self.platforms:
             return self.platforms[platform]
         family, variant = _split(platform)
@@ -46,7 +46,10 @@ class Image(Record):
         return next(fitting, "")
 
     def is_same_on(self, other: Image, platforms: Iterable[str]) -> bool:
-        """An index gets a new digest when the image of any platform is rebuilt, which the others need not follow."""
+        """Whether both images are identical on these platforms.
+
+        An index gets a new digest when the image of any platform is rebuilt, which other platforms need not follow.
+        """
         pairs = [(self.manifest_for(platform), other.manifest_for(platform)) for platform in platforms]
         return self.digest == other.digest or (bool(pairs) and all(mine and mine == theirs for mine, theirs in pairs))
 
@@ -103,7 +106,7 @@ class Repository(Record):
 
 
 class UpdateState(StrEnum):
-    """In the order in which they are listed."""
+    """The update state of a service that follows a registry. Listings use the order of these values."""
 
     FAILED = auto()  # the new image has failed a watch
     ERROR = auto()  # the registry cannot be asked, or the image cannot be followed

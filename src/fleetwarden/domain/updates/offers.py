@@ -142,17 +142,19 @@ class Offers:
 
     def ahead_of(self, member: Candidate) -> list[Candidate]:
         """Return the services that the member moves with, and that run its new image already."""
-        related = {each.name: each for key in _bonds(member, member.digest) for each in self._bound.get(key, ())}
+        related = {
+            each.name: each for key in _grouping_keys(member, member.digest) for each in self._bound.get(key, ())
+        }
         return [each for each in related.values() if member.moves_with(each)]
 
     @cached_property
     def _bound(self) -> Mapping[str, Sequence[Candidate]]:
         running = ((digest, each) for digest, found in self.running.items() for each in found)
-        return _index((key, each) for digest, each in running for key in _bonds(each, digest))
+        return _index((key, each) for digest, each in running for key in _grouping_keys(each, digest))
 
 
-def _bonds(member: Candidate, digest: str) -> list[str]:
-    """Return one key for the member's project and one for its set, which it shares with those that have this image."""
+def _grouping_keys(member: Candidate, digest: str) -> list[str]:
+    """Return the keys that group this member with others of its project or set that have this image."""
     names = {"project": member.follower.observed.application, "set": member.follower.block.set}
     return [f"{digest} {kind} {name}" for kind, name in names.items() if name]
 

@@ -26,7 +26,11 @@ class Target(Record):
 
 
 def target_of(follower: Follower, update: Update, repository: Repository | None, *, ahead: bool) -> Target:
-    """`ahead`: it has already taken its part of this release. A moving tag has its version in the image's label."""
+    """Return the version that a member of a set is to run.
+
+    `ahead` means that the member has already taken its part of this release. A moving tag has its version in the
+    image's label.
+    """
     text = (parse_reference(update.available) or follower.reference).tag
     if follower.block.track is Track.DIGEST:
         offer = None if repository is None else repository.offers.get(follower.key)
@@ -45,7 +49,10 @@ def _numbers(text: str) -> tuple[int, ...]:
 
 
 def lagging(targets: Sequence[Target]) -> str:
-    """Which service the others wait for, or "". Without versions to compare, each needs a new image."""
+    """Describe the service that the rest of the set waits for, or return "".
+
+    Without versions to compare, each service needs a new image.
+    """
     if all(each.version for each in targets):
         if all(each.is_rebuilt for each in targets if each.new):
             return _without_new_image(targets)
@@ -68,11 +75,11 @@ def updates_with(service: Service, seen: ObservedService, other: Service, its: O
 
 
 def may_be_job(observed: ObservedService) -> bool:
-    """A prune removes a job's container."""
+    """Whether the service may be a job. A removed container counts, since a prune removes those of jobs."""
     return observed.job or judge(None, observed) in (Availability.REMOVED, Availability.PRESUMED_JOB)
 
 
 def left_behind(selectors: Sequence[str]) -> str:
-    """The risk of workloads that share a follower's image, and follow no registry themselves."""
+    """Describe the risk to workloads that share a follower's image but follow no registry themselves."""
     names = listed([each.rpartition("/")[2] for each in selectors])
     return f"an update leaves {names} on the old image, which may fail on migrated data (set follow there too)"

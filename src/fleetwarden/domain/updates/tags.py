@@ -43,7 +43,7 @@ def _prefix(tag: str) -> str:
     return found[0]
 
 
-def _parse(tag: str) -> _Version | None:
+def _parse_version(tag: str) -> _Version | None:
     prefix = _prefix(tag)
     if date := _DATE.fullmatch(tag[len(prefix) :]):
         numbers, suffix = tuple(int(each) for each in date.group(1, 3, 4, 5, 6, 7) if each), date["suffix"] or ""
@@ -59,12 +59,12 @@ def _parse(tag: str) -> _Version | None:
 
 
 def is_version(tag: str) -> bool:
-    return _parse(tag) is not None
+    return _parse_version(tag) is not None
 
 
 def is_exact(tag: str) -> bool:
     """Whether the tag names one release. A shorter one, such as 1.27, moves with every patch."""
-    return (version := _parse(tag)) is not None and len(version.numbers) >= 3
+    return (version := _parse_version(tag)) is not None and len(version.numbers) >= 3
 
 
 def newest_tag(current: str, tags: Iterable[str], track: Track, strays: Iterable[str] = ()) -> str:
@@ -72,23 +72,23 @@ def newest_tag(current: str, tags: Iterable[str], track: Track, strays: Iterable
 
     `strays` are older than their numbers suggest, as from an earlier way of numbering. So are the others of their line.
     """
-    base = _parse(current)
+    base = _parse_version(current)
     assert base is not None
     fixed, best, chosen = 0 if base.is_date else _FIXED[track], base, current
-    lines = [_line(stray.numbers, base.numbers) for stray in filter(None, map(_parse, strays))]
+    lines = [_release_line(stray.numbers, base.numbers) for stray in filter(None, map(_parse_version, strays))]
     for tag in tags:
-        version = _parse(tag)
+        version = _parse_version(tag)
         if version is None or version.shape != base.shape or not version.released:
             continue
         allowed = version.numbers[:fixed] == base.numbers[:fixed] and _is_comparable(version, base)
-        if allowed and version[1:] > best[1:] and _line(version.numbers, base.numbers) not in lines:
+        if allowed and version[1:] > best[1:] and _release_line(version.numbers, base.numbers) not in lines:
             best, chosen = version, tag
     return chosen
 
 
 def next_tag(current: str, tags: Collection[str], track: Track, strays: Collection[str] = ()) -> str:
     """Like `newest_tag`, but at most one major version ahead, since each may have to migrate the data in turn."""
-    base, newest = _parse(current), newest_tag(current, tags, track, strays)
+    base, newest = _parse_version(current), newest_tag(current, tags, track, strays)
     assert base is not None
     counts_builds = len(base.numbers) == 1 and base.numbers[0] >= BUILD_NUMBER_MIN
     if base.is_date or counts_builds or _major(newest) <= base.numbers[0] + 1:
@@ -101,25 +101,25 @@ def next_tag(current: str, tags: Collection[str], track: Track, strays: Collecti
 
 
 def _major(tag: str) -> int:
-    return -1 if (version := _parse(tag)) is None else version.numbers[0]
+    return -1 if (version := _parse_version(tag)) is None else version.numbers[0]
 
 
-def _line(numbers: tuple[int, ...], base: tuple[int, ...]) -> tuple[int, ...]:
-    """The numbers up to the first that differs from the running version's."""
+def _release_line(numbers: tuple[int, ...], base: tuple[int, ...]) -> tuple[int, ...]:
+    """Return `numbers` up to and including the first that differs from the running version, `base`."""
     same = next((place for place, pair in enumerate(zip(numbers, base, strict=True)) if pair[0] != pair[1]), len(base))
     return numbers[: same + 1]
 
 
 def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> tuple[str, str]:
-    """For a service that its track offers nothing: a note on a higher version, and that version's major number.
+    """Return a note on a higher version that is not followed, and that version's major number.
 
-    Both are "" if there is no such version.
+    This is for a service whose track offers nothing. Both are "" if there is no such version.
     """
     highest = newest_tag(current, tags, Track.MAJOR, strays)
-    base = _parse(highest)
+    base = _parse_version(highest)
     assert base is not None
     has_peers, higher, successor = highest != current, "", (False, base.numbers, "")
-    for tag, each in _alike(base, tags):
+    for tag, each in _similar_versions(base, tags):
         has_peers |= each.shape == base.shape and tag != current
         if each.numbers >= base.numbers and tag > current:
             higher = max(higher, tag)
@@ -138,21 +138,26 @@ def left_out(current: str, tags: Collection[str], strays: Iterable[str]) -> tupl
 
 
 def highest_releases(current: str, tags: Collection[str], count: int) -> Iterator[str]:
-    """The tags that `latest` may stand for, highest first: `count` of this variant or of none, then of others."""
-    base = _parse(current)
+    """Yield the tags that `latest` may stand for, highest first.
+
+    Up to `count` tags of this variant or without a variant come first, then up to `count` others.
+    """
+    base = _parse_version(current)
     assert base is not None
     alike = (
-        (each[1:], tag) for tag, each in _alike(base, tags) if each.released and each.shape[2] in ("", base.shape[2])
+        (each[1:], tag)
+        for tag, each in _similar_versions(base, tags)
+        if each.released and each.shape[2] in ("", base.shape[2])
     )
     yield from (first := [tag for _, tag in heapq.nlargest(count, alike)])
-    versions = ((tag, each) for tag in tags if (each := _parse(tag)) and each.released and tag not in first)
+    versions = ((tag, each) for tag in tags if (each := _parse_version(tag)) and each.released and tag not in first)
     others = ((each[1:], tag) for tag, each in versions if len(each.numbers) > 1 and _is_comparable(each, base))
     yield from (tag for _, tag in heapq.nlargest(count, others))
 
 
 def is_above(tag: str, ceiling: str) -> bool:
     """Whether it may be. `1.2` may name a higher patch than `1.2.0`."""
-    version, limit = _parse(tag), _parse(ceiling)
+    version, limit = _parse_version(tag), _parse_version(ceiling)
     if version is None or limit is None or version.is_date != limit.is_date:
         return False
     if len(version.numbers) < len(limit.numbers):
@@ -162,7 +167,7 @@ def is_above(tag: str, ceiling: str) -> bool:
 
 def is_below(tag: str, other: str) -> bool:
     """Whether it is for certain. `1.2.0` is not below `1.2`."""
-    version, limit = _parse(tag), _parse(other)
+    version, limit = _parse_version(tag), _parse_version(other)
     if version is None or limit is None:
         return False
     parts = min(len(version.numbers), len(limit.numbers))
@@ -170,12 +175,15 @@ def is_below(tag: str, other: str) -> bool:
 
 
 def _is_comparable(version: _Version, base: _Version) -> bool:
-    """A date or a build number is not the next major version."""
+    """Whether the major numbers are of similar length. A date or build number is not a next major version."""
     return len(str(version.numbers[0])) <= len(str(base.numbers[0])) + 1
 
 
-def _alike(base: _Version, tags: Iterable[str]) -> Iterator[tuple[str, _Version]]:
-    """The versions with the same number of parts and prefix, or without a variant's. Too many to keep them parsed."""
+def _similar_versions(base: _Version, tags: Iterable[str]) -> Iterator[tuple[str, _Version]]:
+    """Yield the tags, with their parsed versions, that have the prefix and number of parts of `base`.
+
+    The prefix may lack the variant. There are too many tags to keep them parsed.
+    """
     prefix, parts, _ = base.shape
     shapes = {(prefix, parts), (prefix.rpartition("-")[2], parts)}
-    return ((tag, each) for tag in tags if (each := _parse(tag)) and each.shape[:2] in shapes)
+    return ((tag, each) for tag in tags if (each := _parse_version(tag)) and each.shape[:2] in shapes)

@@ -90,7 +90,7 @@ class Probe(Record):
 
 
 class Findings(Record, omit_defaults=True):
-    """What a watch has counted and learnt beside its probes."""
+    """The counts and facts that a watch has gathered besides its probe results."""
 
     checks: Mapping[str, CheckState] = {}
     restarts: Mapping[str, int] = {}  # the platform's count for each replica that has been ready
@@ -160,7 +160,10 @@ class DeployWatch(Record):
 
     @property
     def crashes(self) -> int:
-        """How often the platform has restarted a watched replica. A release's replicas are new, so all theirs count."""
+        """How often the platform has restarted a watched replica.
+
+        A release's replicas are new, so all of their restarts count.
+        """
         return max(self.findings.crashes, sum(self.findings.restarts.values()) if self.changes_version else 0)
 
     @property

@@ -14,7 +14,10 @@ EXAMPLES_MAX = 5
 
 
 class Audit(msgspec.Struct, frozen=True, kw_only=True):
-    """`violations` has a count for every check, and `examples` the first few of each that failed."""
+    """The result of a campaign's audit.
+
+    `violations` has a count for every check, and `examples` has the first few violations of each failed check.
+    """
 
     calls: dict[str, int]
     violations: dict[str, int]
@@ -28,7 +31,10 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def audit(fleet: SimulatedFleet, export: Iterable[Any]) -> Audit:
-    """`export` is the plane's sealed ledger, as export items."""
+    """Check the substrate's calls and state against the ledger and the expected outcomes.
+
+    `export` is the plane's sealed ledger, as export items.
+    """
     verifier = Verifier()
     allowed: dict[int, tuple[str, str, str]] = {}
     executed: Counter[Any] = Counter()

@@ -50,9 +50,10 @@ EXPECTED: Mapping[Incident | None, Expected] = {
 
 
 class SimulatedFleet:
-    """`size` autoscaled services, of which `affected`, chosen by `seed`, meet each kind of incident.
+    """A fake fleet of `size` autoscaled services, with incidents to simulate.
 
-    Those begin with two replicas, and the others with one.
+    Each kind of incident hits `affected` services, chosen by `seed`. Those services begin with two replicas, and the
+    others with one.
     """
 
     def __init__(self, size: int, affected: int, seed: int) -> None:

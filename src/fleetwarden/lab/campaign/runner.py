@@ -73,9 +73,9 @@ def run(folder: Path, services: int, seed: int, progress: Callable[[int, Tick], 
         for number in range(1, TICKS + 1):
             if number == INCIDENTS_AT:
                 fleet.begin_incidents()
-            ticks.append(_interval(plane, fleet))
+            ticks.append(_run_interval(plane, fleet))
             progress(number, ticks[-1])
-        result = audit(fleet, _export(plane))
+        result = audit(fleet, _export_ledger(plane))
     finally:
         plane.stop()
         stop_logging()
@@ -89,7 +89,7 @@ def run(folder: Path, services: int, seed: int, progress: Callable[[int, Tick], 
     )
 
 
-def _interval(plane: Plane, fleet: SimulatedFleet) -> Tick:
+def _run_interval(plane: Plane, fleet: SimulatedFleet) -> Tick:
     def timed(name: str, *, until_idle: bool = False) -> float:
         began = time.process_time()
         while plane.tick(name) and until_idle:
@@ -107,7 +107,7 @@ def _interval(plane: Plane, fleet: SimulatedFleet) -> Tick:
     return Tick(round(reconciler_s, 3), round(autoscaler_s, 3), round(actions_s, 3))
 
 
-def _export(plane: Plane) -> Iterator[Any]:
+def _export_ledger(plane: Plane) -> Iterator[Any]:
     cursor: Any = None
     while True:
         page: Any = plane.ledger.page(local_admin(), cursor)

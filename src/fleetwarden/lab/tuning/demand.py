@@ -25,7 +25,7 @@ Period = tuple[Micros, Micros]  # from, and up to
 
 @dataclass(frozen=True, slots=True)
 class Score:
-    """`shortfall` is the share of the load that went unserved."""
+    """The cost and quality of a series of replica counts. `shortfall` is the share of unserved load."""
 
     replica_hours: float
     shortfall: float
@@ -96,7 +96,7 @@ def demand_of(rows: Ticks, load: Floats, tick_us: Micros, startup_s: float) -> D
 
 
 def rolling[T: (np.float64, np.int64)](combine: np.ufunc, values: NDArray[T], span: int) -> NDArray[T]:
-    """The maximum or minimum of each value and the `span` - 1 before it."""
+    """Return the rolling maximum or minimum over each value and the `span` - 1 values before it."""
     result, covered = values.copy(), 1
     while covered < min(span, len(values)):
         shift = min(covered, span - covered)

@@ -16,7 +16,7 @@ _COLOURS = {TUNED: "count", HPA: "down"}
 
 
 def plain(service: str, tuning: Tuning) -> dict[str, JsonValue]:
-    """The JSON form. Shortfalls are fractions."""
+    """Return the tuning result as JSON data. Shortfalls are fractions."""
     goal, tuned = tuning.goal, tuning.trials[0]
     return {
         "service": service,
@@ -40,7 +40,7 @@ def block_text(tuning: Tuning) -> str:
 
 
 def table(tuning: Tuning) -> list[list[str]]:
-    """Rows with a label and one cell per trial."""
+    """Return the comparison table: each row has a label and one cell per trial."""
     rows = [["target", *(_target(trial, tuning.goal.signal) for trial in tuning.trials)]]
     for label, scores in (
         (f"fitted ({_span(tuning.fitted)})", [trial.fitted for trial in tuning.trials]),
@@ -55,7 +55,7 @@ def table(tuning: Tuning) -> list[list[str]]:
 
 
 def verdict(tuning: Tuning) -> str:
-    """What the held-back part says about the tuned block."""
+    """Return a sentence on whether the tuned block meets the aim on the held-back load."""
     aim, found = tuning.goal.shortfall, tuning.trials[0].held_back.shortfall
     result = f"On the held-back load, the tuned block leaves {_percent(found)} unserved"
     if found <= aim:
@@ -65,7 +65,7 @@ def verdict(tuning: Tuning) -> str:
 
 
 def page(service: str, tuning: Tuning) -> str:
-    """The table, the block, and a plot of cost against shortfall."""
+    """Render the HTML report: the table, the block, and a plot of cost against shortfall."""
     heads = "".join(f"<th>{html.escape(trial.name)}</th>" for trial in tuning.trials)
     rows = "".join("<tr>" + "".join(f"<td>{html.escape(cell)}</td>" for cell in row) + "</tr>" for row in table(tuning))
     notes = "".join(f"<li>{html.escape(note)}</li>" for note in tuning.notes)
@@ -142,7 +142,7 @@ class _Plot:
         return f'<polyline points="{points}" {style}/>'
 
     def _points(self) -> Iterator[str]:
-        """Labels of close points are stacked."""
+        """Draw a labelled point for each trial, and stack the labels of close points."""
         labelled: list[tuple[float, float]] = []
         for trial in sorted(self._tuning.trials, key=lambda trial: trial.held_back.replica_hours):
             x, y = self._x(trial.held_back.shortfall), self._y(trial.held_back.replica_hours)

@@ -28,7 +28,10 @@ CHANGES_PER_DAY_MAX: Final = 300  # each one is a decision, a start or a stop
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """`base` has the bounds, the zone and the highest utilization."""
+    """A search for the cheapest settings whose shortfall in `period` is within `aim`.
+
+    `base` has the bounds, the zone and the highest utilization.
+    """
 
     demand: Demand
     period: Period
@@ -67,13 +70,13 @@ class Search:
         return self._best([shape for shape in shapes if max(shape.hourly) > shape.min])
 
     def with_target(self, shape: Settings) -> Settings | None:
-        """The shape with the highest target that meets the aim, or None."""
+        """Return `shape` with the highest target that meets the aim, or None if no target does."""
 
         def meets(utilization: float) -> bool:
             counts = replace(shape, utilization=utilization).counts(self.demand)
             return self.demand.score(counts, self.period).shortfall <= self.aim
 
-        found = _highest(meets, self.base.utilization)
+        found = _bisect_utilization(meets, self.base.utilization)
         return None if found is None else replace(shape, utilization=found)
 
     def with_tolerance(self, settings: Settings) -> Settings:
@@ -102,13 +105,16 @@ class Search:
         for window_s in WINDOWS_S:
             settings = replace(shape, window_s=window_s)
             peak = rolling(np.maximum, demand.seen, settings.window_ticks(demand))
-            if (utilization := self._utilization(peak, ready_floors)) is not None:
+            if (utilization := self._highest_utilization(peak, ready_floors)) is not None:
                 counts = np.clip(np.ceil(peak / utilization), floors, shape.max)[part]
                 if (np.diff(counts) != 0).mean() * DAY / demand.tick_us <= CHANGES_PER_DAY_MAX:
                     yield float(counts.mean()), replace(settings, utilization=utilization)
 
-    def _utilization(self, peak: Floats, ready_floors: Sequence[Floats]) -> float | None:
-        """`with_target` without a tolerance. Rounding commutes with the windows, so they serve all targets."""
+    def _highest_utilization(self, peak: Floats, ready_floors: Sequence[Floats]) -> float | None:
+        """Return the highest utilization that meets the aim, as `with_target` does without a tolerance.
+
+        Rounding commutes with the windows, so the same windows serve all targets.
+        """
         part, high, exposed = self.demand.ticks(self.period), self.base.max, []
         load = self.demand.load[part]
         for (weight, peaks), lows in zip(self.demand.serving(peak), ready_floors, strict=True):
@@ -123,10 +129,10 @@ class Search:
             )
             return bool(lost <= allowed)
 
-        return _highest(meets, self.base.utilization)
+        return _bisect_utilization(meets, self.base.utilization)
 
 
-def _highest(meets: Callable[[float], bool], high: float) -> float | None:
+def _bisect_utilization(meets: Callable[[float], bool], high: float) -> float | None:
     """The highest utilization up to `high` that meets the aim, or None."""
     if meets(high):
         return high

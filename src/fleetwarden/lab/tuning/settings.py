@@ -26,10 +26,11 @@ def hours_of(times: NDArray[np.int64], zone: tzinfo) -> NDArray[np.int64]:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """`utilization` is the target as a share of a replica's capacity. `hourly` has a minimum per hour, or is empty.
+    """One candidate set of scaling settings.
 
-    Each minimum begins `lead_minutes` early, so that its replicas are ready on the hour. Growth is unlimited,
-    unless `hpa` selects HPA's default rate and applies the tolerance in both directions.
+    `utilization` is the target as a share of a replica's capacity. `hourly` has a minimum per hour, or is empty. Each
+    minimum begins `lead_minutes` early, so that its replicas are ready on the hour. Growth is unlimited, unless `hpa`
+    selects HPA's default rate and applies the tolerance in both directions.
     """
 
     min: int
@@ -43,7 +44,7 @@ class Settings:
     hpa: bool = False
 
     def keys(self) -> dict[str, JsonValue]:
-        """The keys of the block, other than `max` and the signal's."""
+        """Return these settings as `scaling:` keys, without `max` and the signal's keys."""
         behavior: JsonValue = {
             "scaleUp": {"tolerance": 0, "policies": [{"type": "Pods", "value": self.max, "periodSeconds": 15}]},
             "scaleDown": {"tolerance": self.tolerance or 0, "stabilizationWindowSeconds": self.window_s},
@@ -60,6 +61,7 @@ class Settings:
         return keys | ({"schedules": schedules} if schedules else {})
 
     def floors(self, demand: Demand) -> Floats:
+        """Return the minimum replica count at each tick."""
         if not self.hourly:
             return np.full(len(demand.times), float(self.min))
         hourly, soon = np.array(self.hourly, np.float64), demand.times + self.lead_minutes * 60 * SECOND
@@ -70,13 +72,13 @@ class Settings:
         return max(1, math.ceil(self.window_s * SECOND / demand.tick_us))
 
     def counts(self, demand: Demand) -> Floats:
-        """The count after each tick."""
+        """Return the modelled replica count after each tick."""
         wanted, floors = demand.seen / self.utilization, self.floors(demand)
         if self.hpa or self.tolerance:
-            return self._tick_by_tick(wanted, floors, self.window_ticks(demand))
+            return self._simulate_counts(wanted, floors, self.window_ticks(demand))
         return np.clip(np.ceil(rolling(np.maximum, wanted, self.window_ticks(demand))), floors, self.max)
 
-    def _tick_by_tick(self, wanted: Floats, floors: Floats, span: int) -> Floats:
+    def _simulate_counts(self, wanted: Floats, floors: Floats, span: int) -> Floats:
         lower, upper = 1 - self.tolerance, 1 + (self.tolerance if self.hpa else 0)
         count, counts, high, limited = min(max(math.ceil(wanted[0]), floors[0]), self.max), [], self.max, self.hpa
         window: deque[tuple[int, float]] = deque()  # recommendations, descending

@@ -38,7 +38,11 @@ _KEPT: Final = ("cost", "warmup_s", "fallback", "controller_mode", "paused")  # 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Goal:
-    """`capacity` is the value of `signal` that one replica can serve, and `shortfall` the share left unserved."""
+    """The target of a tuning run, and its assumptions.
+
+    `capacity` is the value of `signal` that one replica can serve, and `shortfall` the share of load that may go
+    unserved.
+    """
 
     signal: str
     capacity: float
@@ -65,7 +69,10 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Tuning:
-    """`trials` begins with the tuned block. `curves` has held-back scores over a range of targets, by trial."""
+    """The result of a tuning run.
+
+    `trials` begins with the tuned block. `curves` has held-back scores over a range of targets, by trial.
+    """
 
     goal: Goal
     fitted: Period
@@ -116,7 +123,9 @@ class _Tuner:
         self.notes: list[str] = []
         if len(rows.times) < ROWS_MIN:
             raise Misconfigured(f"{len(rows.times)} rows are too few to tune on", hint="record at least a day")
-        totals = load_of(rows, self._alone(current), {goal.signal: goal.aggregation}, goal.recorded_replicas).totals
+        totals = load_of(
+            rows, self._with_tuned_signal_only(current), {goal.signal: goal.aggregation}, goal.recorded_replicas
+        ).totals
         self._load: Floats = totals[goal.signal] / goal.capacity
         self.demand = demand_of(rows, self._load, round(goal.tick_s * SECOND), goal.ready_after_s)
         if len(self.demand.times) < ROWS_MIN:
@@ -128,9 +137,9 @@ class _Tuner:
         utilization = AVERAGE_UTILIZATION_MAX if self._averaged else 1.0
         base = Settings(min=goal.min, max=high, utilization=utilization, zone=goal.zone)
         self.search = Search(self.demand, self.fitted, goal.shortfall, base)
-        self._check()
+        self._check_feasible()
 
-    def _check(self) -> None:
+    def _check_feasible(self) -> None:
         for name, period in (("first three quarters", self.fitted), ("last quarter", self.held_back)):
             if not self.demand.load[self.demand.ticks(period)].any():
                 raise Misconfigured(f"there is no load in the {name} of the recording", hint="use a longer recording")
@@ -144,15 +153,15 @@ class _Tuner:
                 hint="raise that limit or --shortfall, and check that --capacity is in the signal's unit",
             )
 
-    def _alone(self, block: ScalingBlock) -> ScalingBlock:
+    def _with_tuned_signal_only(self, block: ScalingBlock) -> ScalingBlock:
         """The block with only the tuned signal, and not paused."""
         targets = tuple(target for target in block.signals if target.signal == self._goal.signal)
         if not targets:
             raise Misconfigured(f"a compared block does not use {self._goal.signal}", hint="compare it with backtest")
         return msgspec.structs.replace(block, signals=targets, paused=False)
 
-    def _block(self, settings: Settings) -> ScalingBlock:
-        """Targets are rounded down to three digits."""
+    def _build_block(self, settings: Settings) -> ScalingBlock:
+        """Build the scaling block for these settings, with the target rounded down to three digits."""
         exact, current = settings.utilization * self._goal.capacity, self._current
         digits = 2 - math.floor(math.log10(exact))
         target = round(math.floor(exact * 10.0**digits + 1e-9) / 10.0**digits, digits)
@@ -171,7 +180,7 @@ class _Tuner:
 
     def trial(self, name: str, block: ScalingBlock, demand: Demand) -> Trial:
         """Replay a block with the autoscaler's own code."""
-        signal, alone = self._goal.signal, self._alone(block)
+        signal, alone = self._goal.signal, self._with_tuned_signal_only(block)
         values = {signal: demand.samples * self._goal.capacity}
         ticks = Ticks(times=demand.times, values=values, replicas=None, step_us=demand.tick_us, unusable=0, filled=0)
         load = replace(load_of(ticks, alone, {}), per_replica=frozenset([signal] if self._averaged else []))
@@ -182,14 +191,17 @@ class _Tuner:
         return Trial(name, block.raw, *scores, changes_per_hour_max=int(per_hour.max(initial=0)))
 
     def verified(self, settings: Settings) -> tuple[Settings, Trial]:
-        """Lower the target until the replay meets the aim too. The model knows no gaps, warm-up or activation."""
+        """Lower the target until a real replay meets the aim; return the settings and their trial.
+
+        The search's model ignores gaps, warm-up and activation.
+        """
         fixed = replace(settings, min=max(settings.min, self.search.fixed_count()))
         lowered = [replace(settings, utilization=settings.utilization * factor) for factor in CORRECTIONS]
         for candidate in lowered:
-            trial = self.trial(TUNED, self._block(candidate), self.demand)
+            trial = self.trial(TUNED, self._build_block(candidate), self.demand)
             if trial.fitted.shortfall <= self._goal.shortfall:
                 return candidate, trial
-        return fixed, self.trial(TUNED, self._block(fixed), self.demand)
+        return fixed, self.trial(TUNED, self._build_block(fixed), self.demand)
 
     def with_schedules(self, plain: Settings, plain_trial: Trial) -> tuple[Settings, Trial]:
         """Keep schedules only if both parts confirm them: they waste replicas once the pattern breaks."""
@@ -209,16 +221,18 @@ class _Tuner:
         return settings, trial
 
     def hpa(self) -> tuple[Settings, Demand, Trial]:
-        """HPA's default behaviour at its own interval, with the cheapest target that meets the aim."""
+        """Run a trial of HPA's defaults at HPA's interval, with the cheapest target that meets the aim."""
         demand = demand_of(self._rows, self._load, HPA_TICK, self._goal.ready_after_s)
         shape = replace(self.search.base, min=max(self._goal.min, 1), tolerance=0.1, window_s=300, hpa=True)
         if (settings := replace(self.search, demand=demand).with_target(shape)) is None:
-            settings = replace(shape, utilization=self._alone(self._current).signals[0].target / self._goal.capacity)
+            settings = replace(
+                shape, utilization=self._with_tuned_signal_only(self._current).signals[0].target / self._goal.capacity
+            )
             lowest = f"{UTILIZATION_MIN:.0%} of the capacity"
             self.notes.append(f"{HPA} miss the aim at every target down to {lowest}, so they have the current one")
         else:
             self.notes.append(f"{HPA} have their own best target for the aim, and HPA's interval of 15 s")
-        return settings, demand, self.trial(HPA, self._block(settings), demand)
+        return settings, demand, self.trial(HPA, self._build_block(settings), demand)
 
     def curve(self, shape: Settings, demand: Demand) -> list[Score]:
         shares = sorted({*CURVE, shape.utilization})

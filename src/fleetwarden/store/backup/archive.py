@@ -50,15 +50,15 @@ def back_up_sqlite(database: Path, file: Path, *, version: str, at: Micros) -> M
         with closing(connect_reader(database)) as source:
             source.backup(target)  # in one step: one snapshot
 
-    return _written(file, fill, version=version, source="SQLite", at=at)
+    return _write_backup(file, fill, version=version, source="SQLite", at=at)
 
 
 def back_up_postgresql(url: str, file: Path, *, version: str, at: Micros) -> Manifest:
     """Back the database up in one snapshot.  Raises as `back_up_sqlite` does."""
-    return _written(file, postgresql.exporter(url), version=version, source="PostgreSQL", at=at)
+    return _write_backup(file, postgresql.exporter(url), version=version, source="PostgreSQL", at=at)
 
 
-def _written(
+def _write_backup(
     file: Path, fill: Callable[[sqlite3.Connection, Path], None], *, version: str, source: str, at: Micros
 ) -> Manifest:
     fresh = file.with_name(f".{file.name}.{os.getpid()}.partial")
@@ -73,7 +73,7 @@ def _written(
         with closing(sqlite3.connect(fresh, isolation_level=None)) as target:
             fill(target, fresh)
             target.execute("PRAGMA journal_mode = DELETE")  # no WAL or shared-memory files
-            manifest = _sealed(target, file, version=version, source=source, at=at)
+            manifest = _add_manifest(target, file, version=version, source=source, at=at)
         fsync_path(fresh)
         fresh.replace(file)
         fsync_path(file.parent)
@@ -89,7 +89,7 @@ def _written(
     return manifest
 
 
-def _sealed(target: sqlite3.Connection, file: Path, *, version: str, source: str, at: Micros) -> Manifest:
+def _add_manifest(target: sqlite3.Connection, file: Path, *, version: str, source: str, at: Micros) -> Manifest:
     revision = migrate.sqlite_revision(target)
     if revision is None:
         raise Misconfigured(f"there is no store of fleetwarden to back up to {file}")
@@ -118,12 +118,12 @@ def read_manifest(file: Path) -> Manifest:
         raise Misconfigured(f"there is no backup {file}")
     try:
         with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as connection:
-            return _checked(connection, file)
+            return _verify_backup(connection, file)
     except sqlite3.DatabaseError as error:
         raise StoreUnavailable(f"{file} cannot be read as a backup: {error}", hint=_RESTORABLE) from error
 
 
-def _checked(connection: sqlite3.Connection, file: Path) -> Manifest:
+def _verify_backup(connection: sqlite3.Connection, file: Path) -> Manifest:
     try:
         [(body,)] = connection.execute(f"SELECT manifest FROM {BACKUP_TABLE}").fetchall()  # noqa: S608 -- ours
         manifest = msgspec.json.decode(body, type=Manifest)

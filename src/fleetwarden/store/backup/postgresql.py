@@ -77,10 +77,10 @@ def _make_tables(target: sqlite3.Connection, revision: str) -> None:
 def _fill_table(source: psycopg.Connection[Row], target: sqlite3.Connection, table: Columns) -> None:
     marks = ", ".join("?" for _ in table.names)
     insert = f'INSERT INTO "{table.table}" ({table.quoted}) VALUES ({marks})'  # noqa: S608 -- names of ours
-    target.executemany(insert, _rows(source, table))
+    target.executemany(insert, _export_rows(source, table))
 
 
-def _rows(source: psycopg.Connection[Row], table: Columns) -> Iterator[Row]:
+def _export_rows(source: psycopg.Connection[Row], table: Columns) -> Iterator[Row]:
     query = f'COPY (SELECT {table.quoted} FROM "{table.table}") TO STDOUT'  # noqa: S608 -- names of ours
     with source.cursor() as cursor, cursor.copy(query.encode()) as copy:
         copy.set_types(["int8" if integer else "text" for integer in table.integers])
@@ -104,7 +104,7 @@ def load(file: Path, url: str, *, replace: bool, arriving: str = "") -> dict[str
         target.execute(f"TRUNCATE {everything}".encode())
         for table in tables:
             _load_table(source, target, table)
-        found = {table.table: rows.digest_of(_rows(target, table)) for table in tables}
+        found = {table.table: rows.digest_of(_export_rows(target, table)) for table in tables}
         wanted = {table.table: rows.digest_of(rows.rows_of(source, table)) for table in tables}
         if mismatches := rows.differences(wanted, found):
             raise StoreUnavailable(
@@ -211,7 +211,8 @@ def sums(url: str) -> dict[str, TableSum]:
     """Return the checksum of every table, from one snapshot."""
     with _session(url, _SNAPSHOT) as connection:
         return {
-            table.name: rows.digest_of(_rows(connection, _described(table))) for table in schema.METADATA.sorted_tables
+            table.name: rows.digest_of(_export_rows(connection, _described(table)))
+            for table in schema.METADATA.sorted_tables
         }
 
 

@@ -147,7 +147,7 @@ def _made_ready(file: Path, scratch: Path, clock: Clock, begin: Callable[[Tx], N
 
 
 def _set_aside(database: Path, kept: Path) -> None:
-    """Preserve the old file and make sure that its WAL is not applied to the new one.
+    """Preserve the old database file as `kept`, so that its WAL is not applied to the restored file.
 
     The database path exists throughout, so a plane that starts meanwhile finds the old store and the lock.
     """

@@ -70,11 +70,11 @@ def settled_row(table: Columns, row: Sequence[object]) -> Row:
         return (*row[:at], 0, *row[at + 1 :])
     if table.table == "facts":
         at = table.names.index("value")
-        return (*row[:at], _settled_fact(str(row[at])), *row[at + 1 :])
+        return (*row[:at], _reset_local_in_fact(str(row[at])), *row[at + 1 :])
     return tuple(row)
 
 
-def _settled_fact(value: str) -> str:
+def _reset_local_in_fact(value: str) -> str:
     if f'"{LOCAL}"' not in value:
         return value
     known = msgspec.json.decode(value)

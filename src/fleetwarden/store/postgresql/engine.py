@@ -82,13 +82,13 @@ class PostgresqlStore:
         self._nesting.refuse()
         for run in range(1, RUNS_MAX + 1):
             try:
-                value, session = self._once(name, fn)
+                value, session = self._transact_once(name, fn)
             except RunAgain as collision:
                 if run == RUNS_MAX:
                     raise StoreUnavailable(
                         f"{name!r} collided with others {RUNS_MAX} times: {collision.message}"
                     ) from collision
-                self._pause(run)
+                self._back_off(run)
             except LockTimeout:
                 self._end_stalled()
                 raise
@@ -139,7 +139,7 @@ class PostgresqlStore:
                 finally:
                     self._roll_back(connection)
 
-    def _once[T](self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
+    def _transact_once[T](self, name: str, fn: Callable[[Tx], T]) -> tuple[T, PostgresqlSession]:
         connection = self._begin(self._begin_write)
         began = self._clock.monotonic()
         session = PostgresqlSession(connection, self.time, self._where, writable=True)
@@ -201,7 +201,7 @@ class PostgresqlStore:
             reusable = True
         self._pool.give_back(connection, sound=reusable)
 
-    def _pause(self, run: int) -> None:
-        """Exponential backoff with per-thread jitter, so that the same transactions do not collide again."""
+    def _back_off(self, run: int) -> None:
+        """Sleep with exponential backoff and per-thread jitter, so that transactions do not collide again."""
         spread = (threading.get_ident() * _GOLDEN + run * _GOLDEN) % 1
         self._clock.wait(threading.Event(), PAUSE_S * 2 ** (run - 1) * (0.5 + spread))

@@ -59,7 +59,10 @@ def _now(address: Address) -> str:
 
 
 def place(url: Address) -> str:
-    """Host and database for messages; never the password.  Raises Misconfigured if the URL cannot be read."""
+    """Describe the URL's host and database for messages, never its password.
+
+    Raise Misconfigured if the URL cannot be read.
+    """
     try:
         parts = conninfo.conninfo_to_dict(_now(url))
     except psycopg.Error as error:
@@ -68,7 +71,7 @@ def place(url: Address) -> str:
 
 
 def connect(url: Address) -> psycopg.Connection[Row]:
-    """A connection in autocommit mode (we send BEGIN ourselves).  Raises StoreUnavailable."""
+    """Open a connection in autocommit mode (the store sends BEGIN itself), or raise StoreUnavailable."""
     url = _now(url)
     try:
         given = conninfo.conninfo_to_dict(url)

@@ -27,7 +27,10 @@ _NEWEST = b"""
 
 
 class ServerTime(Timekeeper):
-    """`connect` opens a connection of its own, since a step must be stored whatever becomes of a transaction."""
+    """Store time that is based on the PostgreSQL server's clock.
+
+    `connect` opens a separate connection, since a clock step must be stored whatever becomes of a transaction.
+    """
 
     def __init__(self, clock: Clock, connect: Callable[[], psycopg.Connection[Row]]) -> None:
         super().__init__(clock)
@@ -37,7 +40,10 @@ class ServerTime(Timekeeper):
         self._local_booted_at: Micros | None = None
 
     def now(self) -> Micros:
-        """By this machine's clock, as it was at the last transaction: a later step may not be recorded yet."""
+        """Estimate the store time from this machine's clock, as calibrated at the last transaction.
+
+        A later clock step may not be recorded yet.
+        """
         if self._local_booted_at is None:
             return self._clock.now() - self._offset
         return self._local_booted_at + self._uptime()
@@ -60,7 +66,7 @@ class ServerTime(Timekeeper):
         return self._reconcile(self._reading(connection)[0], newest)
 
     def synchronise(self) -> Micros:
-        """Exchange what is known about steps with the store, and return the time. Raises like `read`."""
+        """Exchange the known clock steps with the store, and return the time. Raises like `read`."""
         with self._connect() as connection, connection.transaction():
             connection.execute(_LOCK, [_CLOCK_LOCK])
             at = self.load(connection)

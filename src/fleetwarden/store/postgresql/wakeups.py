@@ -44,7 +44,7 @@ class PostgresqlWakeupChannel:
         self._to_do.set()
 
     def start(self, heard: Callable[[str], None]) -> None:
-        for name, run in (("bell-listens", lambda: self._listen(heard)), ("bell-rings", self._ring_on)):
+        for name, run in (("bell-listens", lambda: self._listen(heard)), ("bell-rings", self._send_wakeups)):
             thread = Thread(target=run, name=name, daemon=True)
             self._threads.append(thread)
             thread.start()
@@ -65,7 +65,7 @@ class PostgresqlWakeupChannel:
                     [schema] = connection.execute(_SCHEMA).fetchone() or ("",)
                     connection.execute(b"LISTEN " + CHANNEL)
                     heard("")  # earlier wake-ups were missed
-                    self._hear(connection, str(schema), heard)
+                    self._dispatch_notifications(connection, str(schema), heard)
             except (psycopg.Error, FleetError) as error:
                 log.warning("not listening for wake-ups", error=str(error))
                 self._clock.wait(self._over, COME_BACK_S)
@@ -79,7 +79,9 @@ class PostgresqlWakeupChannel:
                 second.add(other.execute(b"SELECT pg_backend_pid()").fetchone())
         return first == second or len(first | second) > 2
 
-    def _hear(self, connection: psycopg.Connection[Row], schema: str, heard: Callable[[str], None]) -> None:
+    def _dispatch_notifications(
+        self, connection: psycopg.Connection[Row], schema: str, heard: Callable[[str], None]
+    ) -> None:
         while not self._over.is_set():
             for notice in connection.notifies(timeout=LISTEN_S):
                 where, _, rest = notice.payload.partition("/")
@@ -89,7 +91,7 @@ class PostgresqlWakeupChannel:
                 if self._over.is_set():
                     return
 
-    def _ring_on(self) -> None:
+    def _send_wakeups(self) -> None:
         connection: psycopg.Connection[Row] | None = None
         while not self._over.is_set():
             self._to_do.wait()

@@ -47,7 +47,7 @@ class _Rows(FunctionElement[Any]):
 
 @compiles(_Rows, "sqlite")
 def _rows_sqlite(element: _Rows, compiler: SQLCompiler, **options: Any) -> str:
-    """The no-op LIMIT stops SQLite from re-serialising each row for every extracted column."""
+    """Compile `_Rows` for SQLite. The no-op LIMIT avoids re-serialising each row for every column."""
     given = compiler.process(element.clauses, **options)
     return f"(SELECT value FROM json_each({given}) LIMIT -1 OFFSET 0)"  # noqa: S608 -- a parameter's name, ours
 
@@ -78,7 +78,7 @@ def _number_sqlite(element: _NumberOf, compiler: SQLCompiler, **options: Any) ->
 
 @compiles(_NumberOf, "postgresql")
 def _number_postgresql(element: _NumberOf, compiler: SQLCompiler, **options: Any) -> str:
-    """The sequence is looked up once, in a subquery, not for each row."""
+    """Compile `_NumberOf` for PostgreSQL. A subquery looks the sequence up once, not for each row."""
     table, _ = (compiler.process(clause, **options) for clause in element.clauses)
     return f"nextval((SELECT pg_get_serial_sequence({table}, 'seq')::regclass))"
 

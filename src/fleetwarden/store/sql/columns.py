@@ -42,7 +42,7 @@ def prose(field: str, value: str) -> str:
 
 
 def document(field: str, value: Any) -> str:
-    """`value` as canonical JSON text.  Raises Refused: too large, or not expressible in JSON."""
+    """Encode `value` as canonical JSON text. Raise Refused if it is too large or cannot be encoded."""
     try:
         body = canonical_json(value)
     except (TypeError, ValueError, OverflowError, RecursionError) as error:

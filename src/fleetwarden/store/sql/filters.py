@@ -23,7 +23,7 @@ class Narrowable:
         self._some = Statement(query(service.in_(sa.select(each_of("services").c.value))))
 
     def rows(self, session: Session, services: Sequence[str] | None, **values: Any) -> list[Row]:
-        """The rows of these services; of all for None."""
+        """Return the rows of these services, or of all services if `services` is None."""
         if services is None:
             return session.rows(self._all, **values)
         if len(services) == 1:

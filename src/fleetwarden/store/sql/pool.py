@@ -44,7 +44,7 @@ class Pool[C]:
             raise
 
     def give_back(self, connection: C, *, sound: bool) -> None:
-        """Return it.  One that is not sound (broken, or in an unknown state) is closed and not lent again."""
+        """Return a connection to the pool, or close it if it is not `sound` (broken or in an unknown state)."""
         with self._mutex:
             keep = sound and not self._closed
             if keep:

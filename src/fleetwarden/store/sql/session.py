@@ -139,11 +139,11 @@ class Session(ABC):
 
     @abstractmethod
     def array(self, texts: Sequence[str]) -> Any:
-        """A list as the value of an `each_of` parameter."""
+        """Encode a list as the value of an `each_of` parameter."""
 
     @abstractmethod
     def _run(self, statement: Statement, values: dict[str, Any]) -> list[Row]:
-        """Run it; wrap the driver's errors and remember the first as `fault`."""
+        """Run the statement; wrap the driver's errors and remember the first as `fault`."""
 
     @abstractmethod
     def _run_many(self, statement: Statement, values: Sequence[dict[str, Any]]) -> int:

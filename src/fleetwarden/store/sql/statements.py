@@ -90,7 +90,7 @@ class Insertion(Statement):
 
 
 def param(name: str, kind: type[int | str] = int) -> sa.BindParameter[Any]:
-    """A named parameter of that kind."""
+    """Build a named bind parameter of type int or str."""
     return sa.bindparam(name, type_=_INTEGER if kind is int else _TEXT)
 
 
@@ -150,7 +150,7 @@ def _each_of_array(element: _EachOf, compiler: SQLCompiler, **options: Any) -> s
 
 
 def each_of(name: str) -> sa.TableValuedAlias:
-    """The texts of the list parameter `name` as rows with one column, `value`.  Pass it as `session.array(…)`."""
+    """Expose the list parameter `name` as rows with one text column, `value`. Pass the list as `session.array(…)`."""
     parameter = sa.bindparam(name, type_=sa.ARRAY(sa.Text()))
     return _EachOf(parameter).table_valued("value", name="value")
 

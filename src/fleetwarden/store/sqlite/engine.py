@@ -166,11 +166,11 @@ class SqliteStore:
             else:
                 self._execute(self._connection, "ROLLBACK")
         except _GroupLost as lost:
-            self._lose(jobs, lost.error)
+            self._fail_group(jobs, lost.error)
         except FleetError as error:
-            self._lose(jobs, error)
+            self._fail_group(jobs, error)
         except BaseException as error:
-            self._lose(jobs, StoreUnavailable(f"the transaction was interrupted: {type(error).__name__}"))
+            self._fail_group(jobs, StoreUnavailable(f"the transaction was interrupted: {type(error).__name__}"))
             raise
         held_s = self._clock.monotonic() - began
         commit_s = held_s - sum(job.spent_s for job in jobs)
@@ -226,7 +226,7 @@ class SqliteStore:
         self._persisted = max(self._persisted, newest)
         self.time.saved(facts)
 
-    def _lose(self, jobs: Sequence[Job], error: FleetError) -> None:
+    def _fail_group(self, jobs: Sequence[Job], error: FleetError) -> None:
         """Fail every job in the group and roll back, or mark the store broken if that is impossible."""
         try:
             if self._connection.in_transaction:
@@ -235,9 +235,9 @@ class SqliteStore:
             self._broken = self._broken or f"a rollback in {self._path} failed ({failed})"
         for job in jobs:
             job.value, job.releases = None, ()
-            job.error = self._lost(job.name, error)
+            job.error = self._lost_commit_error(job.name, error)
 
-    def _lost(self, name: str, error: FleetError) -> StoreUnavailable:
+    def _lost_commit_error(self, name: str, error: FleetError) -> StoreUnavailable:
         if self._broken:
             lost = StoreUnavailable(f"whether {name!r} was kept is not known: {self._broken}", hint=_RESTART)
         else:
@@ -250,7 +250,7 @@ class SqliteStore:
         self._truncate_wal()
 
     def _shrink_cache(self) -> None:
-        """Otherwise the writer would keep every page that it has ever used, up to its large limit."""
+        """Periodically free the writer's page cache, which would otherwise grow to its large limit."""
         if (now := self._clock.monotonic()) >= self._shrink_at:
             self._shrink_at = now + SHRINK_S
             with suppress(sqlite3.Error):

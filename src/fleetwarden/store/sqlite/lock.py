@@ -123,7 +123,7 @@ class Ownership:
         except OSError as error:
             raise Misconfigured(f"the lock file {self._path} cannot be opened: {error.strerror}") from error
         try:
-            self._take()
+            self._acquire_lock()
             self._holder = LockHolder(pid=os.getpid(), since=since, host=os.uname().nodename)
             self._write()
         except BaseException:
@@ -140,15 +140,15 @@ class Ownership:
         os.ftruncate(self._descriptor, 0)
         os.close(self._descriptor)
 
-    def _take(self) -> None:
+    def _acquire_lock(self) -> None:
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise self._refusal() from error
+            raise self._in_use_error() from error
         if _MARK is not None:
             fcntl.fcntl(self._descriptor, _MARK, _FIRST_BYTE.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 1, 0))
 
-    def _refusal(self) -> Misconfigured:
+    def _in_use_error(self) -> Misconfigured:
         holder = lock_holder(self._database)
         owner = str(holder) if holder is not None else "another process"
         where = f"; its plane answers at {holder.url}" if holder is not None and holder.url else ""

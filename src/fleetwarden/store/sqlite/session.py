@@ -36,7 +36,7 @@ def connect(path: Path, *, synchronous: str) -> sqlite3.Connection:
         reason = error.strerror if isinstance(error, OSError) else error
         raise Misconfigured(f"the database {path} cannot be opened: {reason}") from error
     try:
-        _prepare(connection, synchronous)
+        _set_pragmas(connection, synchronous)
     except sqlite3.Error as error:
         connection.close()
         if error.sqlite_errorcode in {sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN}:
@@ -70,7 +70,7 @@ def _open(path: Path) -> sqlite3.Connection:
     )
 
 
-def _prepare(connection: sqlite3.Connection, synchronous: str) -> None:
+def _set_pragmas(connection: sqlite3.Connection, synchronous: str) -> None:
     [mode] = connection.execute("PRAGMA journal_mode = WAL").fetchone()
     if mode != "wal":
         raise Misconfigured(f"the file system does not allow SQLite's write-ahead log (it stays in mode {mode!r})")

@@ -18,7 +18,10 @@ _FACTS = "SELECT name, value FROM facts WHERE name IN (?, ?, ?)"
 
 
 class LocalTime(Timekeeper):
-    """No two transactions share a timestamp, so observations and commits are totally ordered."""
+    """Store time that is based on the local clock.
+
+    No two transactions share a timestamp, so observations and commits are totally ordered.
+    """
 
     def __init__(self, clock: Clock) -> None:
         super().__init__(clock)

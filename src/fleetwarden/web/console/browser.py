@@ -70,12 +70,12 @@ def render(request: Request, template: str, status: int = 200, /, **shown: Any) 
 
 
 def render_error(request: Request, status: int, refusal: str, **account: Any) -> Response:
-    """An error with the navigation. It needs no store."""
+    """Render an error page with the navigation, without using the store."""
     return render(request, "refused.html", status, **_WITHOUT_DATA | account, refusal=refusal, http_status=status)
 
 
 def own_page(page: str) -> str:
-    """The address if it is one of this console, and otherwise that of its first page."""
+    """Return `page` if it is an address within this console, and otherwise "/"."""
     return page if _PAGE.fullmatch(page) else "/"
 
 
@@ -124,7 +124,7 @@ def set_cookie(request: Request, response: Response, session_id: str, *, public:
 
 
 def session_of(request: Request) -> Session | None:
-    """Raises StoreUnavailable."""
+    """Return the session that the request's cookies name, or None. May raise StoreUnavailable."""
     sessions = plane_of(request).sessions
     session_ids = filter(None, (request.cookies.get(sessions.cookie_name + end) for end in (_BELOW_ROOT, "")))
     return next(filter(None, map(sessions.find, session_ids)), None)

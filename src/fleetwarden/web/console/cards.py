@@ -21,7 +21,7 @@ CAUSE_SHOWN = 200  # characters
 
 
 def incident_card(incident: Item, steps: Sequence[Card], *, with_logs: bool = True) -> Card:
-    """An open incident with its first step."""
+    """Build the card of an open incident, with its first step."""
     step = steps[0] if steps else Card(id="", lines=[incident["progress"]])
     cause = incident["cause"] if len(incident["cause"]) <= CAUSE_SHOWN else f"{incident['cause'][:CAUSE_SHOWN]}…"
     impact = incident["impact"] if incident["affected"] > 1 and incident["service"] else ""
@@ -48,7 +48,10 @@ def vote_button(label: str, approvals: Sequence[Item], decision: str, style: str
 
 
 def approval_card(approval: Item, update: Item | None = None) -> Card:
-    """A pending approval of `Visit.pending`. `update` is the state of its service's updates, if it has any."""
+    """Build the card of a pending approval from `Visit.pending`.
+
+    `update` is the update state of the approval's service, if it has any.
+    """
     buttons = [vote_button("Reject", [approval], "denied")] if approval["may_reject"] else []
     if not approval["refusal"] and approval["evidence"].get(UNPROTECTED):
         buttons.append(vote_button("Approve always", [approval], ALWAYS))

@@ -9,7 +9,10 @@ USUAL_REASON = "requested in the console"  # where an operation records a reason
 
 
 class Badge(NamedTuple):
-    """`tone` is good, warn, bad, info, busy or quiet. It gives the colour, and the icon unless one is named."""
+    """A coloured status label with an icon.
+
+    `tone` is good, warn, bad, info, busy or quiet. It gives the colour, and the icon unless `icon` is set.
+    """
 
     tone: str
     label: str
@@ -73,7 +76,7 @@ class Card:
 
 
 def address(path: str, /, **query: object) -> str:
-    """The path with those parameters that have a value."""
+    """Build a URL from the path and the query parameters that have a value."""
     return f"{path}?{urlencode({name: value for name, value in query.items() if value not in ('', None)})}".rstrip("?")
 
 

@@ -85,7 +85,7 @@ def stops(request: Item) -> bool:
 
 
 def essentials(request: Item) -> list[tuple[str, str]]:
-    """The facts that decide a request, each with its term."""
+    """Return the facts that a person needs to decide on a request, as (term, text) pairs."""
     evidence, is_deploy = request["evidence"], request["kind"] == Kind.DEPLOY
     impact = evidence["impact"] if isinstance(evidence.get("impact"), Mapping) else {}
     effect = {term.capitalize(): text for term, text in request["effect"].items()}
@@ -102,7 +102,10 @@ def essentials(request: Item) -> list[tuple[str, str]]:
 
 
 def _risk(request: Item) -> str:
-    """Why a request requires approval whatever its tier. The risk of a restore is in the lines of its effect."""
+    """Return why a request requires approval whatever its tier, or "".
+
+    For a restore this is "", since the lines of its effect state the risk.
+    """
     evidence = request["evidence"]
     if "kept" in request["effect"]:
         return ""
@@ -121,7 +124,7 @@ def circumstances(request: Item, dependants: Sequence[str]) -> list[tuple[str, s
 
 
 def votes(approval: Item) -> list[tuple[str, str]]:
-    """The quorum and the votes so far, unless any one approver decides."""
+    """Return the fact that shows the quorum and the votes so far; empty if any one approver decides."""
     needed = approval["needed"]
     is_usual = needed["count"] == 1 and not (needed.get("also") or needed["nobody"] or approval["votes"])
     return [] if is_usual else [("Votes", approvers_needed(approval))]
@@ -227,7 +230,7 @@ def seen_in_words(evidence: Item) -> str:
 
 
 def last_action(service: core.Service) -> str:
-    """The action that is open, else the last one that ended."""
+    """Describe the service's open action, or else the last action that ended."""
     opened, ended, now = service["open_action"], service["last_action"], service["at"]
     if opened is not None:
         if opened["state"] == "recovery_pending":
@@ -245,7 +248,7 @@ def last_action(service: core.Service) -> str:
 
 
 def policy_approvers(numbers: Item) -> str:
-    """The quorums that a decision's rules set, or ""."""
+    """Describe the approvers that a decision's rules require, or return ""."""
     first = numbers.get("approvers")
     texts = []
     for part in (first, *first.get("also", ())) if first else ():
@@ -263,7 +266,7 @@ def versions(service: core.Service) -> str:
 
 
 def change(request: Item) -> str:
-    """Before and after, such as `2 → 5 replicas`."""
+    """Describe the state before and after a request, such as `2 → 5 replicas`."""
     before, params = request["evidence"], request["params"]
     if "version" in params:
         running = dict.fromkeys(replica["version"] for replica in before.get("instances", ()) if replica.get("version"))

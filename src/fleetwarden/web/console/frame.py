@@ -47,7 +47,7 @@ def page(place: str, template: str, read: Reader) -> Callable[[Request], Respons
             visit = Visit(plane_of(request), caller, query, _zone_of(request))
             if isinstance(values := read(visit), Response):
                 return values
-            values |= _frame(visit, values)
+            values |= _frame_values(visit, values)
         except SignInEnded as error:
             return render(request, "login.html", refusal=describe_error(error), back=back)
         except Unauthenticated:
@@ -61,7 +61,7 @@ def page(place: str, template: str, read: Reader) -> Callable[[Request], Respons
     return show
 
 
-def _frame(visit: Visit, values: Values) -> Values:
+def _frame_values(visit: Visit, values: Values) -> Values:
     status, followed = visit.status, None
     if record := visit.text(FOLLOW):
         with suppress(NotFound, Misconfigured):

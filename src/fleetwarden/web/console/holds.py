@@ -40,12 +40,15 @@ def freezes_of(visit: Visit, name: str, kind: str = "") -> list[core.Freeze]:
 
 
 def of_other(visit: Visit, person: str | None, hold: str) -> str:
-    """The confirmation that names the person whose hold a button ends, or "" if the hold is the caller's own."""
+    """Return a confirmation that names the person whose hold a button ends; "" if it is the caller's."""
     return "" if person in (None, "", visit.caller.person) else f"This ends {person}'s {hold}."
 
 
 def lift_button(visit: Visit, freeze: Item, label: str = "Unfreeze", style: str = "") -> list[Button]:
-    """None for a freeze that the caller cannot lift. That of a restored store ends only with its release."""
+    """Return the button that lifts a freeze, or an empty list if the caller cannot lift it.
+
+    The freeze of a restored store ends only when that store is released.
+    """
     if freeze["owner"] == "restore" or not may_freeze(visit, freeze["scope"], freeze["value"]):
         return []
     fields = {"id": freeze["id"], "on": "no"}
@@ -102,7 +105,7 @@ def _change(label: str, name: str, change: str, style: str = "") -> Button:
 
 
 def clear_override_button(visit: Visit, name: str, override: Item) -> Button:
-    """It clears only this override, and no later one."""
+    """Build the button that clears this override, and never a later override."""
     button = _change("Clear override", name, "clear")
     confirm = of_other(visit, override["by"], f"override of {name}")
     return replace(button, fields={**button.fields, "override": override["id"]}, confirm=confirm)

@@ -60,13 +60,13 @@ class Inbox:
         self._entries = [
             *of_incidents[:urgent],
             *(_Entry(e["target"], partial(cards.unknown_card, visit, e)) for e in unknown if e["id"] not in covered),
-            *(_Entry(each["target"], partial(self._approval, each)) for each in approvals),
+            *(_Entry(each["target"], partial(self._approval_card, each)) for each in approvals),
             *(
                 _Entry(each.approval["target"], partial(cards.held_card, visit, each))
                 for each in plane.stories.held_grants(caller)
             ),
             *(
-                _Entry(each["service"] or "", partial(self._concern, each), each["topic"] == Topic.DRIFT)
+                _Entry(each["service"] or "", partial(self._concern_card, each), each["topic"] == Topic.DRIFT)
                 for each in plane.components.incidents.views.concerns(caller)["items"]
                 if each["topic"] != Topic.UNKNOWN_OUTCOME  # which has its card above
             ),
@@ -84,7 +84,7 @@ class Inbox:
         return [each.card() for each in entries]
 
     def cards_of(self, service: str, limit: int) -> list[Card]:
-        """Those about one service, other than its incident and its drift."""
+        """Return the cards about one service, other than those of its incident and its drift."""
         own = [each for each in self._entries if each.service == service and not each.has_own_card]
         return [each.card() for each in own[:limit]]
 
@@ -94,7 +94,7 @@ class Inbox:
         card = cards.incident_card(incident, steps.cards(), with_logs=is_declared)
         return replace(card, buttons=[*steps.later_writes(), *card.buttons])
 
-    def _concern(self, concern: Item) -> Card:
+    def _concern_card(self, concern: Item) -> Card:
         name, step = concern["service"] or "", concern["step"]
         is_declared = self._visit.plane.fleet.declares(name)
         buttons = [] if step is None else buttons_of(self._visit, Verb(step["verb"]), name)
@@ -113,7 +113,7 @@ class Inbox:
             buttons=buttons,
         )
 
-    def _approval(self, approval: Item) -> Card:
+    def _approval_card(self, approval: Item) -> Card:
         visit, name = self._visit, approval["target"]
         wanted = [name] if "version" in approval["params"] else []
         return cards.approval_card(

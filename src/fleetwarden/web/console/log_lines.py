@@ -21,13 +21,13 @@ def level_of(text: str) -> str:
 def html_of(text: str, coloured: str = "", found: str = "") -> Markup:
     """Mark each occurrence of `found`, or else keep the program's own colours, or else colour the line by its level."""
     if coloured and not found:
-        return _with_colours(coloured)
+        return _ansi_colours_to_html(coloured)
     parts = re.split(f"({re.escape(found)})", text, flags=re.IGNORECASE) if found else [text]
     marked = Markup().join(Markup("<mark>{}</mark>").format(p) if at % 2 else p for at, p in enumerate(parts))
     return _span(level_of(text), marked)
 
 
-def _with_colours(line: str) -> Markup:
+def _ansi_colours_to_html(line: str) -> Markup:
     parts, colour = [], ""
     for place, part in enumerate(_CODE.split(line)):
         if place % 2:
@@ -38,7 +38,10 @@ def _with_colours(line: str) -> Markup:
 
 
 def _colour_after(codes: str, colour: str) -> str:
-    """Only the 16 standard colours of the text are kept, so that no line can make itself unreadable."""
+    """Return the text colour that applies after these ANSI codes.
+
+    Only the 16 standard text colours are kept, so that no line can make itself unreadable.
+    """
     for code in (int(each or 0) for each in codes.split(";")):
         if code in (38, 48):  # the numbers after it describe one colour
             return "" if code == 38 else colour

@@ -45,10 +45,10 @@ def followed(visit: Visit, record_id: str) -> Card:
     is_over = card.tone in ("good", "quiet") and (story.watch is None or story.watch["status"] != "running")
     if not has_run or is_over or story.decision["kind"] == Kind.STOP:
         return card
-    return replace(card, output=_output(visit, name))
+    return replace(card, output=_latest_log_output(visit, name))
 
 
-def _output(visit: Visit, name: str) -> Item | None:
+def _latest_log_output(visit: Visit, name: str) -> Item | None:
     try:
         logs = list(islice(visit.plane.logs.read(visit.caller, name, LINES_SHOWN), 3))
     except StoreUnavailable:
@@ -60,11 +60,11 @@ def _output(visit: Visit, name: str) -> Item | None:
 
 
 def summary(visit: Visit, story: Story) -> Card:
-    """The present state of a request in a title and a line."""
+    """Build a card that gives a request's current state in a title and one line."""
     approval, action = story.approval, story.action
     title = formatting.title_of(story.decision)
     if action is not None:
-        return _of_action(visit, story, action)
+        return _action_summary(visit, story, action)
     if approval is None:
         badge = badge_of(story.decision["verdict"])
         reason = story.decision["reason"].removeprefix("denied, ")
@@ -83,7 +83,7 @@ def _card(badge: Badge, title: str, line: str = "") -> Card:
     return Card(id="progress", tone=badge.tone, icon=badge.icon, title=title, lines=[line])
 
 
-def _of_action(visit: Visit, story: Story, action: Item) -> Card:
+def _action_summary(visit: Visit, story: Story, action: Item) -> Card:
     watch, badge = story.watch, outcome(action, story.watch)
     if action["state"] in ("prepared", "running"):
         return _card(badge, f"{formatting.title_of(action, 'doing')}…", story.doing)

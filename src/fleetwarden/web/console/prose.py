@@ -53,15 +53,15 @@ def plain(text: object, root: str | None = "", names: Names | None = None) -> Ma
     """
     shown = _BY_RULE.sub("by policy", _DETAIL.sub("", short(str(text), names or {})))
     shown = _WATCH_VERB.sub(r"\1 its ", shown)
-    return _marked_up(_KIND.sub(r"\1", shown), partial(_marked, root=root, with_ids=False))
+    return _replace_matches(_KIND.sub(r"\1", shown), partial(_match_to_html, root=root, with_ids=False))
 
 
 def exact(text: object, root: str | None = "", names: Names | None = None) -> Markup:
     """Like `plain`, for details and errors: nothing is left out."""
-    return _marked_up(short(str(text), names or {}), partial(_marked, root=root, with_ids=True))
+    return _replace_matches(short(str(text), names or {}), partial(_match_to_html, root=root, with_ids=True))
 
 
-def _marked_up(text: str, mark: partial[str]) -> Markup:
+def _replace_matches(text: str, mark: partial[str]) -> Markup:
     parts, end = [], 0
     for found in _MARKED.finditer(text):
         parts += [text[end : found.start()], mark(found)]
@@ -69,7 +69,7 @@ def _marked_up(text: str, mark: partial[str]) -> Markup:
     return Markup().join([*parts, text[end:]])
 
 
-def _marked(found: re.Match[str], *, root: str | None, with_ids: bool) -> str:
+def _match_to_html(found: re.Match[str], *, root: str | None, with_ids: bool) -> str:
     if record := found["id"]:
         prefix = record.partition("-")[0]
         # A bare INC-7 stays, since people write their own tickets that way in a reason.

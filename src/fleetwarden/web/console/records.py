@@ -31,7 +31,7 @@ def row_of(topic: str, record: Item) -> Row:
     """Summarise a record of any list. An action may have the additions of `app.console.activity`."""
     page = f"/records/{record.get('short_id', record['id'])}"
     if topic in ("actions", "approvals", "decisions"):
-        return _of_request(topic, record, page)
+        return _request_row(topic, record, page)
     match topic:
         case "incidents":
             page = f"/incidents/{record['id']}"
@@ -61,10 +61,10 @@ def row_of(topic: str, record: Item) -> Row:
                 else formatting.actor(record["actor"])
             )
             return Row(record["summary"], Badge(tone, "", _JOURNAL_ICONS.get(record["kind"], "info")), page, by)
-    return _of_hold(topic, record, page)
+    return _hold_or_intent_row(topic, record, page)
 
 
-def _of_request(topic: str, record: Item, page: str) -> Row:
+def _request_row(topic: str, record: Item, page: str) -> Row:
     by, reason = formatting.who(record), record["reason" if topic == "actions" else "request_reason"]
     if topic == "actions":
         watch = record["watch"]
@@ -86,7 +86,7 @@ def _of_request(topic: str, record: Item, page: str) -> Row:
     return row if reason == USUAL_REASON or reason.startswith("next step of INC-") else row._replace(quote=reason)
 
 
-def _of_hold(topic: str, record: Item, page: str) -> Row:
+def _hold_or_intent_row(topic: str, record: Item, page: str) -> Row:
     match topic:
         case "freezes":
             badge = Badge("quiet", "Lifted" if record["lifted_at"] else "", "snowflake")

@@ -33,7 +33,7 @@ class Action(TypedDict):
 
 
 def duration_of(fields: Mapping[str, str]) -> float | None:
-    """The seconds of the field `for`, or None if it is empty. Raises Misconfigured."""
+    """Parse the field `for` into seconds; return None if it is empty. May raise Misconfigured."""
     if not (text := fields.get("for")):
         return None
     if (seconds := parse_duration(text)) is None:
@@ -42,7 +42,7 @@ def duration_of(fields: Mapping[str, str]) -> float | None:
 
 
 def action_of(fields: Mapping[str, str]) -> Action:
-    """Raises Misconfigured."""
+    """Build an action from the fields of a form or a query. Raise Misconfigured for an invalid value."""
     kind = fields.get("kind", "")
     params: Values = {
         name: fields[name].strip() for name, kinds in _TEXTS.items() if fields.get(name) and kind in kinds

@@ -103,7 +103,7 @@ _post("/logout", _log_out)
 
 
 def _session_of_form(request: Request, form: Form) -> Session | None:
-    """Raises Forbidden if the form lacks the session's CSRF secret."""
+    """Return the request's session, if any. Raise Forbidden if the form lacks the session's CSRF secret."""
     session = session_of(request)
     if session is not None and not session.sent_form(form.get("form_secret", "")):
         raise Forbidden(
@@ -132,7 +132,7 @@ def _form(path: str) -> Callable[[Act], Act]:
                 return sign_in("The token has expired or was revoked")
             except FleetError as error:
                 result, good = describe_error(error), False
-            return _lead_on(request, session, form, result, good=good)
+            return _redirect_with_result(request, session, form, result, good=good)
 
         _post(path, handle)
         return act
@@ -140,8 +140,13 @@ def _form(path: str) -> Callable[[Act], Act]:
     return register
 
 
-def _lead_on(request: Request, session: Session, form: Form, result: str | Followed, *, good: bool) -> Response:
-    """Go to the page that the form came from. After a mistake in a form with a `page` of its own, return there."""
+def _redirect_with_result(
+    request: Request, session: Session, form: Form, result: str | Followed, *, good: bool
+) -> Response:
+    """Redirect to the page that the form came from, and show the result there.
+
+    After a mistake in a form that has a `page` of its own, return to that page.
+    """
     back = own_page(form.get("back", ""))
     message, shown_on = "" if isinstance(result, Followed) else result, unquote(back.partition("?")[0])
     if isinstance(result, Followed):
@@ -164,7 +169,8 @@ def _with(page: str, fields: Form) -> str:
 def _answer_approval(request: Request, caller: Caller, form: Form) -> str | Followed:
     """Approve or reject the approval in `answer`, or else exactly those that the `job_id…` fields list.
 
-    Each takes the reason on its own card, or else the common one. One that fails does not stop the others.
+    Each approval takes the reason on its own card, or else the common reason. A vote that fails does not stop the
+    others.
     """
     plane, (decision, _, only) = plane_of(request), form.get("answer", "").partition(" ")
     named_jobs = (job for name, value in form.items() if name.startswith("job_id") for job in value.split())
@@ -182,7 +188,7 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str | Foll
                 break
     if len(jobs) == len(answers) == 1 and answers[0]["outcome"] != "rejected":
         return Followed(answers[0]["short_id"])
-    done = _answered(request, caller, answers, len(jobs))
+    done = _describe_votes(request, caller, answers, len(jobs))
     if failed[MESSAGES_SHOWN:]:
         failed[MESSAGES_SHOWN:] = [f"{len(failed) - MESSAGES_SHOWN} more failed."]
     if failed or not jobs:
@@ -190,8 +196,8 @@ def _answer_approval(request: Request, caller: Caller, form: Form) -> str | Foll
     return done
 
 
-def _answered(request: Request, caller: Caller, answers: list[core.Answered], total: int) -> str:
-    """The result of the votes, in words that stay true."""
+def _describe_votes(request: Request, caller: Caller, answers: list[core.Answered], total: int) -> str:
+    """Describe the result of the votes, in words that stay true as the requests move on."""
     plane, words = plane_of(request), {"granted": "approved", "rejected": "rejected", "noted": "given your vote"}
     if total > MESSAGES_SHOWN:
         counts = Counter(words[each["outcome"]] for each in answers)
@@ -207,7 +213,7 @@ def _answered(request: Request, caller: Caller, answers: list[core.Answered], to
 
 
 def _reason(form: Form) -> str:
-    """The reason given, or else the one that the form supplies where nobody needs a person's own."""
+    """Return the reason that the person gave, or else the form's default reason, if it has one."""
     given = form.get("reason", "")
     return given if given.strip() else form.get("usual_reason", "")
 

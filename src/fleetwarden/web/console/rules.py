@@ -38,7 +38,7 @@ _SELECTORS = {
 
 
 class RuleText(NamedTuple):
-    """`where` is the rule's line in its file."""
+    """A policy rule as the console shows it. `where` is the rule's line in its file."""
 
     badge: Badge
     sentence: str
@@ -63,12 +63,12 @@ def defaults_in_words(defaults: Item, *, has_rules: bool) -> RuleText:
 
 def _text(subject: str, rule: Item, where: str) -> RuleText:
     badge = _TIERS[rule["tier"]]
-    limits = () if rule["tier"] == Tier.FORBIDDEN else _limits(rule)
+    limits = () if rule["tier"] == Tier.FORBIDDEN else _limit_sentences(rule)
     final = ["No other rule can loosen this one."] if rule.get("final") else []
     return RuleText(badge, f"{subject} {badge.label}.", " ".join([*limits, *final]), where)
 
 
-def _limits(rule: Item) -> Iterator[str]:
+def _limit_sentences(rule: Item) -> Iterator[str]:
     is_automatic = rule["tier"] != Tier.APPROVAL_REQUIRED
     if rate := rule.get("rate_limit"):
         yield f"At most {rate['max']} of a kind for each service in {spelled(rate['window_s'])}."

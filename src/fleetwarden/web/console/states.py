@@ -41,7 +41,7 @@ def badge_of(state: str) -> Badge:
 
 
 def outcome(action: Mapping[str, Any], watch: Mapping[str, Any] | None) -> Badge:
-    """An action that was executed is only done once its watch has passed."""
+    """Return the badge for an action's outcome. An executed action is done only once its watch passes."""
     if action.get("paused"):
         return Badge("warn", "Paused", "pause")
     if action["state"] != "succeeded" or watch is None or watch["status"] == "success":
@@ -52,7 +52,7 @@ def outcome(action: Mapping[str, Any], watch: Mapping[str, Any] | None) -> Badge
 
 
 def condition(service: core.Service) -> Badge:
-    """A service is green only if a replica is ready."""
+    """Return the badge for a service's condition, which is green only if a replica is ready."""
     desired, state = service["desired"], state_of(service)
     if state == "stopped":
         return Badge("quiet", _why_stopped(service), "circle-stop")

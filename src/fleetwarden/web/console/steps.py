@@ -47,7 +47,7 @@ def rollout_button(label: str, service: str, command: str, reason: str = "") -> 
 
 
 def buttons_of(visit: Visit, verb: Verb, service: str, record: str = "", reason: str = USUAL_REASON) -> list[Button]:
-    """The buttons that do what the verb's command does. There are none if the console or the caller cannot."""
+    """Return the buttons that do what the verb's command does, if the console and the caller can do it."""
     if verb in _PAGES:
         needs = {"{service}": visit.plane.fleet.declares(service), "{record}": bool(record)}
         page, label = (each.format(service=service, record=record) for each in _PAGES[verb])
@@ -83,9 +83,10 @@ class Steps:
         self._reason = f"next step of {incident['id']}"
 
     def cards(self) -> list[Card]:
-        """The incident's record follows a tap only after a pass, so a step that has been taken is left out here.
+        """Return a card for each of the incident's next steps that has not been taken yet.
 
-        Once the first has been taken, the alternatives for its service are out of date too.
+        The incident's record reflects a button press only after a pass, so taken steps are left out here. Once the
+        first step has been taken, the alternatives for its service are out of date too.
         """
         steps = [self._as_requested(step) for step in self._incident["next_steps"]]
         taken = [self._is_taken(step) for step in steps]
@@ -94,13 +95,13 @@ class Steps:
         return [self._card(step, "" if place else "primary") for place, step in enumerate(left)]
 
     def approvals(self) -> list[str]:
-        """The ids of the pending approvals that its first step grants."""
+        """Return the ids of the pending approvals that the incident's first step grants."""
         first = [self._as_requested(step) for step in self._incident["next_steps"][:1]]
         return [each["short_id"] for step in first if step["verb"] in APPROVALS for each in self._pending(step)]
 
     def later_writes(self) -> list[Button]:
         """The links to the copies with the writes that the restore of a failed release has set aside."""
-        outcome = self._detail()["outcome"] if self._incident["kind"] == IncidentKind.FAILED_RELEASE else None
+        outcome = self._full_incident()["outcome"] if self._incident["kind"] == IncidentKind.FAILED_RELEASE else None
         return [
             Button(label=f"Later writes of {name}", page=f"/services/{name}/snapshots/{snapshot}")
             for name, snapshot in (outcome["later_writes"] if outcome else {}).items()
@@ -110,7 +111,7 @@ class Steps:
         return step["service"] or str(self._incident["service"])
 
     def _as_requested(self, step: IncidentStep) -> IncidentStep:
-        """The approval of a step that has just been requested, or else the step."""
+        """Turn a step whose action is already awaiting approval into the step that approves it."""
         if step["verb"] not in (*ROLLBACKS, Verb.REQUEST):
             return step
         for ref, approval in self._visit.pending.items():
@@ -120,18 +121,18 @@ class Steps:
         return step
 
     def _pending(self, step: IncidentStep) -> list[Item]:
-        ids = [step["ref"]] if step["ref"] else self._detail()["approvals"]
+        ids = [step["ref"]] if step["ref"] else self._full_incident()["approvals"]
         return [self._visit.pending[each] for each in ids if each in self._visit.pending]
 
-    def _detail(self) -> Item:
-        """The incident with the fields that a list leaves out."""
+    def _full_incident(self) -> Item:
+        """Return the incident with the fields that a list leaves out, loading them once."""
         if "approvals" not in self._incident:
             self._incident = self._visit.plane.components.incidents.views.show(self._visit.caller, self._incident["id"])
         return self._incident
 
-    def _kept_output(self, name: str) -> list[Button]:
-        """The button to the incident's output, if another version runs now: the logs would be that version's."""
-        output, fleet = self._detail()["output"], self._visit.plane.fleet
+    def _failed_output_button(self, name: str) -> list[Button]:
+        """Return a link to the incident's saved output if another version, with other logs, runs now."""
+        output, fleet = self._full_incident()["output"], self._visit.plane.fleet
         if not (output and output["service"] == name and output["version"] and fleet.declares(name)):
             return []
         running = {each["version"] for each in fleet.service(self._visit.caller, name)["instances"]}
@@ -173,9 +174,9 @@ class Steps:
         visit, verb, name = self._visit, Verb(step["verb"]), self._service(step)
         card = Card(id="-".join(["step", self._incident["id"], verb, name, step["kind"], step["ref"]]))
         if verb in APPROVALS:
-            return self._approval(card, step, style)
+            return self._approval_card(card, step, style)
         if verb not in DECISIONS or verb is Verb.ABORT:
-            buttons = self._kept_output(name) if verb is Verb.LOGS else []
+            buttons = self._failed_output_button(name) if verb is Verb.LOGS else []
             buttons = buttons or buttons_of(visit, verb, name, step["record"], self._reason)
             buttons = [each if each.form else replace(each, style=style) for each in buttons]
             return replace(card, lines=[step["label"]], buttons=buttons, command="" if buttons else step["command"])
@@ -186,11 +187,11 @@ class Steps:
             refusal = f"the file {file} freezes everything until it is removed"
         if refusal:
             return replace(card, lines=[step["label"]], refusal=f"You cannot do this: {refusal}.")
-        buttons = self._buttons(step, style)
+        buttons = self._decision_buttons(step, style)
         is_labelled = bool(buttons) and verb not in (Verb.SETTLE, Verb.REASSERT)
         return replace(card, lines=[] if is_labelled else [step["label"]], buttons=buttons)
 
-    def _buttons(self, step: IncidentStep, style: str) -> list[Button]:
+    def _decision_buttons(self, step: IncidentStep, style: str) -> list[Button]:
         verb, name = Verb(step["verb"]), self._service(step)
         match verb:
             case Verb.LIFT_FREEZE:
@@ -224,7 +225,7 @@ class Steps:
         kind = Kind.ROLLBACK if verb in ROLLBACKS else step["kind"] or Kind.RESTART
         return preview_button(step["label"], kind, name, params, style=style)
 
-    def _approval(self, card: Card, step: IncidentStep, style: str) -> Card:
+    def _approval_card(self, card: Card, step: IncidentStep, style: str) -> Card:
         pending = self._pending(step)
         granted = [each for each in pending if not each["refusal"]]
         label = step["label"]

@@ -16,9 +16,10 @@ type Values = dict[str, Any]
 
 
 class Visit:
-    """`query` has the parameters of the path too. Roles only decide what is offered: each operation checks them again.
+    """One person's request for a page, with the reads that several parts of the page share.
 
-    `names` has the short names of the versions of the services that `learn_names` was given.
+    `query` includes the path parameters. `names` has the short version names of the services that `learn_names` was
+    given. Roles only decide what is offered: each operation checks them again.
     """
 
     def __init__(self, plane: ServedPlane, caller: Caller, query: Mapping[str, str], zone: tzinfo = UTC) -> None:
@@ -38,7 +39,10 @@ class Visit:
 
     @cached_property
     def pending(self) -> dict[str, Values]:
-        """The pending approvals by short id, oldest first. `refusal` is why the caller cannot grant one, or None."""
+        """The pending approvals by short id, oldest first.
+
+        An approval's `refusal` says why the caller cannot grant it, or is None.
+        """
         own, found = self.status["policy"]["allow_self_approval"], {}
         approvals = self.plane.fleet.pending_approvals(self.caller) if self.status["approvals_waiting"] else ()
         for approval, group in approvals:

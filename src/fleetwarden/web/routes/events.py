@@ -77,7 +77,7 @@ class EventsFirst:
             return
         request = Request(scope, receive)
         try:
-            response = await _taken(request, plane_of(request), name)
+            response = await _ingest_events(request, plane_of(request), name)
         except FleetError as error:
             response = answer_to_error(request, error)
         await response(scope, receive, send)
@@ -98,7 +98,7 @@ async def take_events(request: Request, plane: Plane) -> Response:
 
     Role: ingest, or a signature.
     """
-    return await _taken(request, plane, "")
+    return await _ingest_events(request, plane, "")
 
 
 @router.post(
@@ -109,10 +109,10 @@ async def take_events_of(request: Request, plane: Plane, source: Named) -> Respo
 
     Role: ingest, or a signature.
     """
-    return await _taken(request, plane, source)
+    return await _ingest_events(request, plane, source)
 
 
-async def _taken(request: Request, plane: ServedPlane, name: str) -> Response:
+async def _ingest_events(request: Request, plane: ServedPlane, name: str) -> Response:
     batcher = request.app.state.event_batcher
     assert isinstance(batcher, EventBatcher)
     given = basic_as_bearer(request)

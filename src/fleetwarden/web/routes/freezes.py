@@ -66,7 +66,7 @@ class FreezeOrder(ClosedBody):
     all: bool = False
 
     def scope(self) -> tuple[str, str]:
-        """The scope and its name; ("", "") for none.  Raises Malformed for several."""
+        """Return the freeze's scope and its name, or ("", "") without one. Raise Malformed for several."""
         given = [(name, value) for name in SCOPED if (value := getattr(self, name)) is not None]
         if len(given) > 1:
             problems = [Problem(name, 0, "only one of group, kind and service") for name, _ in given]

@@ -35,10 +35,7 @@ def list_incidents(caller: AnyCaller, plane: Plane, request: Request) -> Respons
 
 @router.get("/concerns", response_model=concerns.Concerns, dependencies=[Depends(no_query)])
 def list_concerns(caller: AnyCaller, plane: Plane) -> Response:
-    """The warnings that still hold and are no incidents, oldest first, each with its next step.
-
-    Role: viewer.
-    """
+    """Active warnings that are not incidents, oldest first, each with its next step. Role: viewer."""
     return answer(plane.components.incidents.views.concerns(caller))
 
 
@@ -53,8 +50,5 @@ def show_incident(caller: AnyCaller, plane: Plane, id: IncidentId) -> Response: 
 
 @router.get("/incidents/{id}/markdown", response_class=Markdown, dependencies=[Depends(no_query)])
 def export_incident(caller: AnyCaller, plane: Plane, id: IncidentId) -> Response:  # noqa: A002 - path parameter
-    """The same as Markdown, for a post-mortem.
-
-    Role: viewer.
-    """
+    """An incident as Markdown, for a post-mortem. Role: viewer."""
     return Markdown(markdown(plane.components.incidents.views.show(caller, id)))

@@ -73,7 +73,7 @@ _ABOUT = {
 router = APIRouter(tags=["ledger"])
 
 
-def _page_of(listed: Listed) -> Callable[..., Response]:
+def _list_endpoint(listed: Listed) -> Callable[..., Response]:
     def show_page(request: Request, caller: AnyCaller, plane: Plane) -> Response:
         page = page_from(request, listed.filters, listed.state_names)
         return answer(plane.lists.page(caller, listed.topic, page))
@@ -81,7 +81,7 @@ def _page_of(listed: Listed) -> Callable[..., Response]:
     return show_page
 
 
-def _single_of(listed: Listed) -> Callable[..., Response]:
+def _detail_endpoint(listed: Listed) -> Callable[..., Response]:
     ids = short_id(TOPICS[listed.topic].prefix)
 
     def show_one(caller: AnyCaller, plane: Plane, id: str = ids) -> Response:  # noqa: A002 - path parameter
@@ -90,7 +90,7 @@ def _single_of(listed: Listed) -> Callable[..., Response]:
     return show_one
 
 
-def _add(listed: Listed) -> None:
+def _add_routes(listed: Listed) -> None:
     singular = {"watches": "watch"}.get(listed.topic, listed.topic.removesuffix("s"))
     page_model: Any = core.PageOf[listed.item]  # type: ignore[name-defined]
     states = f" ({', '.join(listed.state_names)})" if listed.states else ""
@@ -98,7 +98,7 @@ def _add(listed: Listed) -> None:
     about = _ABOUT.get(listed.topic, f"{listed.topic.capitalize()}.") + (f" Filters: {filters}." if filters else "")
     router.add_api_route(
         f"/{listed.topic}",
-        _page_of(listed),
+        _list_endpoint(listed),
         methods=["GET"],
         name=f"list_{listed.topic}",
         summary=f"List {listed.topic}",
@@ -110,7 +110,7 @@ def _add(listed: Listed) -> None:
         return  # `routes.external` serves the detail route, which also covers external actions
     router.add_api_route(
         f"/{listed.topic}/{{id}}",
-        _single_of(listed),
+        _detail_endpoint(listed),
         methods=["GET"],
         name=f"get_{singular}",
         summary=f"One record of {listed.topic}, by the id that was printed",
@@ -121,4 +121,4 @@ def _add(listed: Listed) -> None:
 
 
 for _listed in LISTED:
-    _add(_listed)
+    _add_routes(_listed)

@@ -43,7 +43,7 @@ def command_rollout(
     command: Literal["pause", "resume", "promote", "abort", "accept"],
     body: Annotated[RolloutCommand, json_body(RolloutCommand)],
 ) -> Response:
-    """`pause`, `resume`, `promote` or `abort` it, or `accept` a partial rollback.
+    """`pause`, `resume`, `promote` or `abort` a rollout, or `accept` a partial rollback.
 
     409: `no_rollout`, `not_paused`, `no_steps`. Body: `{reason?, full?}`. Role: operator.
     """

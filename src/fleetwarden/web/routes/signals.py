@@ -126,7 +126,7 @@ def push_signals(caller: AnyCaller, plane: Plane, body: Annotated[PushedBatch, j
     samples: list[SentSample] = []
     for index, item in enumerate(body.samples):
         try:
-            samples.append(_sample(item))
+            samples.append(_to_sent_sample(item))
         except ValueError as error:
             refused.append({"index": index, "code": "malformed", "reason": str(error)})
     if not refused:
@@ -139,8 +139,8 @@ def push_signals(caller: AnyCaller, plane: Plane, body: Annotated[PushedBatch, j
     return answer({"accepted": len(samples)}, status=202)
 
 
-def _sample(pushed: PushedSample) -> SentSample:
-    """Raises ValueError naming the field."""
+def _to_sent_sample(pushed: PushedSample) -> SentSample:
+    """Convert a pushed sample to its domain record. Raise ValueError, naming the invalid field."""
     if pushed.kind not in list(SignalKind):
         raise ValueError(f"kind: none of {', '.join(SignalKind)}")
     if pushed.aggregation not in list(Aggregation):
@@ -153,8 +153,8 @@ def _sample(pushed: PushedSample) -> SentSample:
         value=float(pushed.value),
         aggregation=Aggregation(pushed.aggregation),
         unit=pushed.unit,
-        sampled_at=_time("sampled_at", pushed.sampled_at),
-        event_at=_time("event_at", pushed.event_at),
+        sampled_at=_parse_time("sampled_at", pushed.sampled_at),
+        event_at=_parse_time("event_at", pushed.event_at),
         tenant=pushed.tenant,
         scale_unit=pushed.scale_unit,
         freshness_s=float(pushed.freshness_s),
@@ -176,7 +176,7 @@ def _whole(value: float | None) -> int | None:
     return int(value)
 
 
-def _time(field: str, text: str | None) -> Micros | None:
+def _parse_time(field: str, text: str | None) -> Micros | None:
     if text is None:
         return None
     try:

@@ -27,7 +27,7 @@ _Path = Annotated[str, Query(max_length=4096, pattern=TEXT_PATTERN, description=
     dependencies=[Depends(no_query)],
 )
 def list_snapshots(caller: AnyCaller, plane: Plane, name: Name) -> Response:
-    """The copies of its data, the latest first, and what its next update would copy.
+    """The copies of a service's data, newest first, and what its next update would copy.
 
     To restore a copy, propose a rollback with the parameter `snapshot`. 409: `not_served`. Role: viewer.
     """
@@ -98,10 +98,7 @@ class Acceptance(ClosedBody):
 
 @router.get("/unprotected", response_model=snapshots.Questions, dependencies=[Depends(no_query)])
 def list_unprotected(caller: AnyCaller, plane: Plane) -> Response:
-    """The services whose next update would ask, since some of their data gets no copy.
-
-    Role: viewer.
-    """
+    """The services whose next update would require approval, since some of their data gets no copy. Role: viewer."""
     return answer(plane.components.protection.questions(caller))
 
 

@@ -41,12 +41,12 @@ class TakesTheRest:
                 await send(message)
                 return
             await send({**message, "more_body": True})
-            await self._throw_away(receive)
+            await self._discard_body(receive)
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
         await self._app(scope, receiving, sending)
 
-    async def _throw_away(self, receive: Receive) -> None:
+    async def _discard_body(self, receive: Receive) -> None:
         taken = 0
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._wait_s):

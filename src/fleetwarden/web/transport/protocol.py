@@ -81,7 +81,7 @@ class Wire(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # as uvicorn has it
         super().connection_made(Joined(transport, self.loop))  # type: ignore[arg-type]  # it answers for all the rest
-        self._await_head()
+        self._restart_head_timer()
         self._make_room()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -90,12 +90,15 @@ class Wire(HttpToolsProtocol):
         super().connection_lost(exc)
 
     def on_response_complete(self) -> None:
-        self._await_head()
+        self._restart_head_timer()
         super().on_response_complete()
 
-    def _await_head(self) -> None:
-        """uvicorn's keep-alive timer starts only after a response and ends at any byte, so it would never close
-        a silent or trickling client."""
+    def _restart_head_timer(self) -> None:
+        """Restart the timer that closes the connection if no request head arrives in time.
+
+        uvicorn's keep-alive timer starts only after a response and ends at any byte, so it would never close a silent
+        or trickling client.
+        """
         if self._head_timer is not None:
             self._head_timer.cancel()
         self.waiting_since = self.loop.time()

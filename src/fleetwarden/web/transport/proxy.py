@@ -38,20 +38,20 @@ class BehindProxy:
         await self._app(scope, receive, send)
 
     def _allowed(self, scope: Scope) -> bool:
-        peer = _parsed(_peer(scope))
+        peer = _parse_ip_address(_peer(scope))
         return peer is not None and (peer.is_loopback or any(peer in network for network in self._networks))
 
 
 def client_address(scope: Scope) -> str:
     """The IP address of a request's client, as the trusted proxy reports it if there is one."""
-    return str(_parsed(scope.get(_FORWARDED_FOR, "")) or _parsed(_peer(scope)) or "unknown")
+    return str(_parse_ip_address(scope.get(_FORWARDED_FOR, "")) or _parse_ip_address(_peer(scope)) or "unknown")
 
 
 def _peer(scope: Scope) -> str:
     return str((scope.get("client") or ("",))[0])
 
 
-def _parsed(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _parse_ip_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
         address = ipaddress.ip_address(text.partition("%")[0])
     except ValueError:

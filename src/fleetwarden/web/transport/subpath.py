@@ -11,7 +11,7 @@ _API = ("/api/fleet/", "/api/openapi.json")  # never shortened, even if the publ
 
 
 def route_path(path: str, root: str) -> str:
-    """`path` without the public path `root`, if it begins with it."""
+    """Strip the public path prefix `root` from `path`, if `path` begins with that prefix."""
     root = unquote(root)
     below = root and f"{path}/".startswith(f"{root}/") and not path.startswith(_API)
     return (path.removeprefix(root) or "/") if below else path

@@ -88,10 +88,13 @@ def _is_sign_in(scope: Scope) -> bool:
 
 
 def _has_credentials(scope: Scope) -> bool:
-    """A page that is read without a session is no attempt. A POST may have its token or signature anywhere."""
+    """Whether the request may carry credentials: an Authorization header, or any POST.
+
+    Reading a page without a session is not a sign-in attempt. A POST may have its token or signature anywhere.
+    """
     return scope["method"] == "POST" or any(name == b"authorization" for name, _ in scope["headers"])
 
 
 def _network_of(address: str) -> str:
-    """One IPv6 client can use every address of its /64."""
+    """Return the address to count failures by. For IPv6 this is the /64, all of which a client can use."""
     return str(ipaddress.ip_network(f"{address}/64", strict=False)) if ":" in address else address

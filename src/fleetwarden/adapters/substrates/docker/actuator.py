@@ -48,7 +48,11 @@ class DockerActuator:
         self._stepper = DockerStepper(observer, store_url=store_url)
 
     def deadline_s(self, request: ActionRequest, service: Service) -> float:
-        """As short as the workload allows: an interrupted action blocks its service until the deadline."""
+        """Return the time limit for the action, in seconds.
+
+        The limit is as short as the workload allows, because an interrupted action blocks its service until the
+        deadline.
+        """
         spec = service.spec
         if not isinstance(spec, DockerSpec) or spec.swarm:
             return BASE_S
@@ -93,7 +97,7 @@ class DockerActuator:
         if is_rolling(call.request) and not operation.spec.swarm:
             return self._roll_out(operation)
         try:
-            self._run(operation)
+            self._check_and_dispatch(operation)
         except (NoResponse, EngineError, Refused) as error:
             if not operation.wrote and isinstance(error, EngineError) and error.status in (401, 403):
                 return Outcome(ok=False, code="denied", detail=str(error))  # trying again cannot help
@@ -133,7 +137,7 @@ class DockerActuator:
             if problem := reference_problem(version):
                 raise Refused(problem, code="unknown_version")
 
-    def _run(self, operation: Operation) -> None:
+    def _check_and_dispatch(self, operation: Operation) -> None:
         endpoint, spec, request = operation.endpoint, operation.spec, operation.call.request
         swarm = read_services(endpoint.engine, [spec.swarm], endpoint.state).get(spec.swarm) if spec.swarm else None
         # The restart of one replica depends on no other, and inspects that one again before the write.

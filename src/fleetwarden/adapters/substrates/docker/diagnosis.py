@@ -40,14 +40,16 @@ def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> lis
                 cache = Path(data_dir, DockerSpec.substrate, CACHE)
                 observer.endpoint(spec).compose = ComposeFiles(environment, cache, writes=False)
             try:
-                problems += _implicit_context(observer.endpoint(spec), batch, environment)
-                problems += (_swarm if spec.swarm else _containers)(observer.endpoint(spec), batch)
+                problems += _implicit_context_advice(observer.endpoint(spec), batch, environment)
+                problems += (_diagnose_swarm if spec.swarm else _diagnose_containers)(observer.endpoint(spec), batch)
             except FleetError as error:
                 problems.append(str(error))
     return list(dict.fromkeys(problems))
 
 
-def _implicit_context(endpoint: Endpoint, services: Sequence[Service], environment: Mapping[str, str]) -> Iterator[str]:
+def _implicit_context_advice(
+    endpoint: Endpoint, services: Sequence[Service], environment: Mapping[str, str]
+) -> Iterator[str]:
     context = endpoint.engine.connection.context
     if context not in ("", DEFAULT_CONTEXT, environment.get("DOCKER_CONTEXT")):
         names = ", ".join(service.name for service in services)
@@ -57,7 +59,7 @@ def _implicit_context(endpoint: Endpoint, services: Sequence[Service], environme
         )
 
 
-def _limited_repairs(name: str, endpoint: Endpoint, replicas: Sequence[Replica]) -> Iterator[str]:
+def _limited_repair_advice(name: str, endpoint: Endpoint, replicas: Sequence[Replica]) -> Iterator[str]:
     for container in (replica.container for replica in replicas):
         if container.retries_max:
             yield Advice(
@@ -71,7 +73,7 @@ def _limited_repairs(name: str, endpoint: Endpoint, replicas: Sequence[Replica])
             )
 
 
-def _swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
+def _diagnose_swarm(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
     found = read_services(endpoint.engine, {spec_of(service).swarm for service in services})
     for service in services:
         spec = spec_of(service)
@@ -110,7 +112,7 @@ def _has_changed_tag(service: Service, container: Container) -> bool:
     return labels.ACTION in container.labels and not keeps_tag
 
 
-def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
+def _diagnose_containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str]:
     found = endpoint.replicas([spec_of(service).selector for service in services])
     followed = {spec_of(service).selector for service in services if service.follow}
     for service in services:
@@ -134,4 +136,4 @@ def _containers(endpoint: Endpoint, services: Sequence[Service]) -> Iterator[str
             and container_variables(endpoint.engine, endpoint.compose, replicas[0].container, fresh=False) is None
         ):
             yield Advice(f"{service.name}: {WITHHELD}")
-        yield from _limited_repairs(service.name, endpoint, replicas)
+        yield from _limited_repair_advice(service.name, endpoint, replicas)

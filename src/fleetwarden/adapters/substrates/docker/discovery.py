@@ -50,22 +50,24 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
             f"invalid selector: {options['selector']!r}; expected KEY, KEY=VALUE or KEY!=VALUE, with commas"
         )
     endpoint = options.get("endpoint", LOCAL)
-    connection = _connection(endpoint, environment)
+    connection = _connection_settings(endpoint, environment)
     opt_in, repeated = options[OPT_IN].split(",") if OPT_IN in options else None, bool(terms) or OPT_IN in options
     with closing(Engine(environment, **connection)) as engine:
         listed = [] if source == "swarm" else Inventory(engine).list()
         services = engine.get("/services") if source == "swarm" else []
-        candidates = list(_swarm(services) if source == "swarm" else _containers(listed, stopped_too=repeated))
-        matching = [each for each in candidates if all(_matches(term, each[1]) for term in terms)]
+        candidates = list(
+            _swarm_candidates(services) if source == "swarm" else _container_candidates(listed, stopped_too=repeated)
+        )
+        matching = [each for each in candidates if all(_matches_selector_term(term, each[1]) for term in terms)]
         matching, notes = narrowed(matching, listed, options)
-        settings = _settings(engine, listed, matching)
+        settings = _label_settings(engine, listed, matching)
         newest = {spec: found for spec, found, reason in reversed(matching) if not reason}
         required = [term.partition("=")[0] for term in terms if "!=" not in term]
         requests = {spec: requests_of(found, opt_in, required) for spec, found in newest.items()}
         chosen, unlabelled = _opted_in(newest, requests, settings, opt_in)
-        behind = set() if opt_in is None else (_related(listed, chosen) & newest.keys()) - chosen
-        chosen, dormant = chosen | behind, _dormant(engine, listed, unlabelled | behind)
-        ended = _ended(engine, listed, patient=repeated)
+        behind = set() if opt_in is None else (_related_workloads(listed, chosen) & newest.keys()) - chosen
+        chosen, dormant = chosen | behind, _dormant_workloads(engine, listed, unlabelled | behind)
+        ended = _finished_dependencies(engine, listed, patient=repeated)
         is_local = source == "docker" and endpoint.startswith((LOCAL, "unix:"))
         origin, machine = _origin(engine) if is_local else ("", "")
     entries: dict[str, Json] = {}
@@ -98,7 +100,7 @@ def discover(source: str, environment: Mapping[str, str], options: Mapping[str, 
         machine=machine,
         variables=pinned,
         labels={name: settings[spec] for spec, name in names.items() if settings.get(spec)},
-        images={names[spec]: image for spec, image in _images(listed, services) if spec in names},
+        images={names[spec]: image for spec, image in _running_images(listed, services) if spec in names},
         requests={name: replace(requests[spec], version_set=sets.get(spec, "")) for spec, name in names.items()},
         dormant={names[spec] for spec in dormant},
     )
@@ -110,7 +112,7 @@ def _opted_in(
     settings: Mapping[DockerSpec, Mapping[str, str]],
     opt_in: Collection[str] | None,
 ) -> tuple[set[DockerSpec], set[DockerSpec]]:
-    """The workloads to be healed or updated, and those of them that no label has asked for."""
+    """Return the workloads to heal or update, and the subset that no label has explicitly requested."""
     if opt_in is None:
         return set(found), set()
     labelled, unlabelled = set(), set()
@@ -123,32 +125,41 @@ def _opted_in(
     return labelled | unlabelled, unlabelled
 
 
-def _related(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
-    """Their dependencies, and the workloads in their network namespaces, which lose their network at a restart."""
+def _related_workloads(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
+    """Return the workloads, those in their network namespaces, and the dependencies of both.
+
+    A workload in the network namespace of another loses its network when the owner restarts.
+    """
     owners = ((each, owner_among(listed, each.network_owner)) for each in listed if each.network_owner)
     sharers = {each.spec for each, owner in owners if owner is not None and owner.spec in specs}
-    return _needed_by(listed, {*specs, *sharers})
+    return _with_dependencies(listed, {*specs, *sharers})
 
 
-def _needed_by(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
-    """Their dependencies, also indirect ones. Unless those are observed, their outage would count against a release."""
-    needs = [(each.spec, _declared_by(each, listed)) for each in listed]
+def _with_dependencies(listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
+    """Return the workloads with their direct and indirect dependencies, except jobs.
+
+    Unless the dependencies are observed, their outage would count against a release.
+    """
+    needs = [(each.spec, _direct_dependencies(each, listed)) for each in listed]
     found = set(specs)
     while more := {each for spec, declared in needs if spec in found for each in declared} - found:
         found |= more
     return found - jobs_among(listed)
 
 
-def _declared_by(entry: Listed, listed: Sequence[Listed]) -> dict[DockerSpec, str]:
-    """Its dependencies, with their conditions."""
+def _direct_dependencies(entry: Listed, listed: Sequence[Listed]) -> dict[DockerSpec, str]:
+    """Return a container's dependencies, including the owner of its network, with their conditions."""
     declared = labels.dependencies(entry.labels or {})
     if entry.network_owner and (owner := owner_among(listed, entry.network_owner)):
         declared.setdefault(owner.spec, "")
     return declared
 
 
-def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
-    """Those that do not run, and plain containers with neither a restart policy nor a health check, such as a shell."""
+def _dormant_workloads(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerSpec]) -> set[DockerSpec]:
+    """Return the workloads that are stopped or look temporary.
+
+    A plain container with neither a restart policy nor a health check, such as a shell, looks temporary.
+    """
     alive = [(each.spec, each) for each in listed if each.state in _ALIVE]
     lasting = {
         spec
@@ -162,7 +173,10 @@ def _dormant(engine: Engine, listed: Sequence[Listed], specs: Collection[DockerS
 
 
 def _is_lasting(container: Container) -> bool:
-    """One in the network of another has to restart after that one, unless it is a tool that a person runs."""
+    """Whether a container is meant to keep running: it has a restart policy, or shares a network.
+
+    A container in the network of another has to restart after the owner, unless it is a tool that a person runs.
+    """
     casual = container.interactive or container.auto_remove
     return container.restarts or ("network" in container.namespaces and not casual)
 
@@ -183,7 +197,7 @@ def _inspected(lookup: _Lookup) -> Container | None:
     return None if body is None else Container.from_inspection(body)
 
 
-def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tuple[DockerSpec, str]]:
+def _running_images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tuple[DockerSpec, str]]:
     for entry in listed:
         if entry.state == "running" and entry.image != entry.image_id:  # it is listed by id once its tag has moved
             yield entry.spec, entry.image
@@ -191,8 +205,13 @@ def _images(listed: Sequence[Listed], services: Sequence[Json]) -> Iterator[tupl
         yield DockerSpec(swarm=service.spec["Name"]), service.version(service.image)
 
 
-def _settings(engine: Engine, listed: Sequence[Listed], found: Sequence[Candidate]) -> dict[DockerSpec, dict[str, str]]:
-    """Those of each workload's newest container. A label that it has from its image was not set by the user."""
+def _label_settings(
+    engine: Engine, listed: Sequence[Listed], found: Sequence[Candidate]
+) -> dict[DockerSpec, dict[str, str]]:
+    """Return the settings in the labels of each workload's newest container.
+
+    Labels inherited from the image are ignored, because the user did not set them.
+    """
     newest = {spec: settings_among(own, labels.RESERVED) for spec, own, reason in reversed(found) if not reason}
     images = {entry.spec: entry.image_id for entry in reversed(listed)}
     inherited: dict[str, dict[str, str]] = {"": {}}
@@ -224,25 +243,28 @@ def _unchecked(entry: Listed) -> DockerSpec | None:
 def _dependencies(
     listed: Sequence[Listed], names: Mapping[DockerSpec, str], ended: Collection[str]
 ) -> dict[str, list[str]]:
-    """Compose's `depends_on` and shared networks, among the named workloads. Those that end are omitted."""
+    """Return each named workload's dependencies, from Compose's `depends_on` and shared networks.
+
+    Jobs and dependencies that have `ended` are omitted.
+    """
     specs = [(entry.spec, entry) for entry in listed]
     lasting = {spec for spec, entry in specs if entry.id not in ended} - jobs_among(listed)
     needs: dict[str, list[str]] = {}
     for spec, entry in specs:
-        needed = {names[each] for each in _declared_by(entry, listed) if each in lasting and each in names}
+        needed = {names[each] for each in _direct_dependencies(entry, listed) if each in lasting and each in names}
         if needed and spec in names:
             needs[names[spec]] = sorted(needed.union(needs.get(names[spec], ())))[:DEPENDENCIES_MAX]
     cyclic = refuse_cycles(needs)  # labels from different versions of a file
     return {name: needed for name, needed in needs.items() if name not in cyclic}
 
 
-def _ended(engine: Engine, listed: Sequence[Listed], *, patient: bool) -> set[str]:
-    """The ids of the dependencies that have exited with 0 and seem to be meant to.
+def _finished_dependencies(engine: Engine, listed: Sequence[Listed], *, patient: bool) -> set[str]:
+    """Return the ids of the dependencies that have exited with 0 and seem meant to exit.
 
-    A server does so too while it is restarted, for which a selector gives it a minute. So does a database when it is
-    shut down: if that were no dependency any more, its outage would count against a release.
+    A server also exits with 0 while it is restarted, so a selector waits a minute for it. So does a database when it is
+    shut down: if it stopped being a dependency, its outage would count against a release.
     """
-    needed = {spec for each in listed for spec in _declared_by(each, listed)}
+    needed = {spec for each in listed for spec in _direct_dependencies(each, listed)}
     exited = (each for each in listed if each.status.startswith("Exited (0)"))
     return {
         each.id
@@ -273,7 +295,7 @@ def _origin(engine: Engine) -> tuple[str, str]:
     return f"{info.get('Name')}:{info.get('DockerRootDir')}", f"{info.get('ID')}:{boot}"
 
 
-def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]:
+def _connection_settings(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]:
     if problem := endpoint_problem(endpoint):
         raise Misconfigured(problem)
     if endpoint.startswith("tcp:") and (certificates := environment.get("DOCKER_CERT_PATH")):
@@ -281,7 +303,7 @@ def _connection(endpoint: str, environment: Mapping[str, str]) -> dict[str, str]
     return {} if endpoint == LOCAL else {"endpoint": endpoint}
 
 
-def _matches(term: str, found: Mapping[str, str]) -> bool:
+def _matches_selector_term(term: str, found: Mapping[str, str]) -> bool:
     key, equals, value = term.partition("=")
     name = key.removesuffix("!")
     actual = found.get(name)
@@ -297,8 +319,12 @@ def _block(spec: DockerSpec) -> Json:
     return {"swarm": spec.swarm} if spec.swarm else {"container": spec.container}
 
 
-def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[Candidate]:
-    """A selector keeps stopped containers: a crash must not take one out of the registry. Jobs are always kept."""
+def _container_candidates(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[Candidate]:
+    """Yield each container as a candidate, with the reason to skip it, if any.
+
+    A selector keeps stopped containers, because a crash must not take a container out of the registry. Stopped jobs are
+    always kept.
+    """
     own, jobs = own_container_id(), jobs_among(listed)
     for entry in listed:
         found = entry.labels or {}
@@ -315,7 +341,7 @@ def _containers(listed: Sequence[Listed], *, stopped_too: bool) -> Iterator[Cand
         yield spec, found, next(filter(reasons.get, reasons), "")
 
 
-def _swarm(services: Sequence[Json]) -> Iterator[Candidate]:
+def _swarm_candidates(services: Sequence[Json]) -> Iterator[Candidate]:
     for body in services:
         spec = body["Spec"]
         found = spec.get("Labels") or {}

@@ -29,22 +29,24 @@ def endpoints(observer: DockerFleetObserver, services: Sequence[Service]) -> End
     found: dict[str, Sequence[ReplicaEndpoint] | FleetError] = dict.fromkeys((each.name for each in services), remote)
     for batch in observer.batches(services):
         try:
-            found |= _of_batch(observer, batch)
+            found |= _batch_endpoints(observer, batch)
         except EngineError as error:
             found |= dict.fromkeys((each.name for each in batch), Retryable(str(error)))
     return found
 
 
-def _of_batch(observer: DockerFleetObserver, batch: Sequence[Service]) -> Endpoints:
+def _batch_endpoints(observer: DockerFleetObserver, batch: Sequence[Service]) -> Endpoints:
     specs, endpoint = {service.name: spec_of(service) for service in batch}, observer.endpoint(spec_of(batch[0]))
     is_neighbour = routes.runs_the_plane(endpoint.engine)
     if spec_of(batch[0]).swarm:
         swarm = read_services(endpoint.engine, {spec.swarm for spec in specs.values()})
-        found = {name: _of_tasks(swarm[spec.swarm]) if spec.swarm in swarm else [] for name, spec in specs.items()}
+        found = {
+            name: _task_endpoints(swarm[spec.swarm]) if spec.swarm in swarm else [] for name, spec in specs.items()
+        }
     else:
         replicas = endpoint.replicas([spec.selector for spec in specs.values()])
         found = {
-            name: _of_replicas(endpoint, replicas[spec.selector], is_neighbour=is_neighbour)
+            name: _replica_endpoints(endpoint, replicas[spec.selector], is_neighbour=is_neighbour)
             for name, spec in specs.items()
         }
     if is_neighbour or endpoint.engine.address.startswith("unix:"):
@@ -56,8 +58,11 @@ def _no_page(_port: int, _path: str) -> bytes:
     raise Retryable(_REMOTE)
 
 
-def _of_replicas(endpoint: Endpoint, replicas: Sequence[Replica], *, is_neighbour: bool) -> list[ReplicaEndpoint]:
-    """During a replacement, the old container stands for its replica for as long as it runs."""
+def _replica_endpoints(endpoint: Endpoint, replicas: Sequence[Replica], *, is_neighbour: bool) -> list[ReplicaEndpoint]:
+    """Return an endpoint for each running replica that has finished starting.
+
+    During a replacement, the old container represents its replica for as long as it runs.
+    """
     containers = {
         each.name: each.settled if each.settled.state == "running" else each.container
         for each in replicas
@@ -68,9 +73,9 @@ def _of_replicas(endpoint: Endpoint, replicas: Sequence[Replica], *, is_neighbou
             id=name,
             run=container.identity,
             ports=partial(_container_ports, container),
-            get=partial(_container_page, METRICS, container, is_neighbour=is_neighbour),
-            get_json=partial(_container_page, JSON, container, is_neighbour=is_neighbour),
-            run_command=partial(_output, endpoint, container),
+            get=partial(_fetch_container_page, METRICS, container, is_neighbour=is_neighbour),
+            get_json=partial(_fetch_container_page, JSON, container, is_neighbour=is_neighbour),
+            run_command=partial(_run_command, endpoint, container),
             has_process=partial(_container_has, container),
         )
         for name, container in containers.items()
@@ -78,8 +83,11 @@ def _of_replicas(endpoint: Endpoint, replicas: Sequence[Replica], *, is_neighbou
     ]
 
 
-def _output(endpoint: Endpoint, container: Container, command: Sequence[str], timeout_s: float) -> bytes:
-    """The engine cannot end a command that hangs, so no further one begins beside that."""
+def _run_command(endpoint: Endpoint, container: Container, command: Sequence[str], timeout_s: float) -> bytes:
+    """Run a command in a container, and return its output.
+
+    The engine cannot end a command that hangs, so no further command starts while that one runs.
+    """
     engine, now_s = endpoint.engine, endpoint.clock.monotonic()
     if not engine.acting:
         raise Retryable("a plane that does not act on Docker runs no command in a container")
@@ -109,7 +117,7 @@ def _container_ports(container: Container) -> Sequence[int]:
     return sorted(filter(may_speak_http, routes.declared_ports(json.loads(container.inspection)))) or USUAL_PORTS
 
 
-def _container_page(form: Form, container: Container, port: int, path: str, *, is_neighbour: bool) -> bytes:
+def _fetch_container_page(form: Form, container: Container, port: int, path: str, *, is_neighbour: bool) -> bytes:
     if route := (routes.routes_to(container, [port], (), is_neighbour=is_neighbour) or {}).get(port):
         return get_page(*route, path, form)
     if container.shares_ports:
@@ -118,7 +126,7 @@ def _container_page(form: Form, container: Container, port: int, path: str, *, i
     raise Retryable(f"the plane has no route to it: connect the plane to the network {min(networks, default='of it')}")
 
 
-def _of_tasks(service: SwarmService) -> list[ReplicaEndpoint]:
+def _task_endpoints(service: SwarmService) -> list[ReplicaEndpoint]:
     published = (service.spec.get("EndpointSpec") or {}).get("Ports") or ()
     running = service.running
     ports = [each["TargetPort"] for each in published if each.get("Protocol", "tcp") == "tcp"]
@@ -127,8 +135,8 @@ def _of_tasks(service: SwarmService) -> list[ReplicaEndpoint]:
             id=name,
             run=task["ID"],
             ports=lambda: list(filter(may_speak_http, ports)) or USUAL_PORTS,
-            get=partial(_task_page, METRICS, task),
-            get_json=partial(_task_page, JSON, task),
+            get=partial(_fetch_task_page, METRICS, task),
+            get_json=partial(_fetch_task_page, JSON, task),
             has_process=partial(_task_has, task),
         )
         for name, tasks in service.slots.items()
@@ -137,7 +145,7 @@ def _of_tasks(service: SwarmService) -> list[ReplicaEndpoint]:
     ]
 
 
-def _task_page(form: Form, task: Json, port: int, path: str) -> bytes:
+def _fetch_task_page(form: Form, task: Json, port: int, path: str) -> bytes:
     attachments = [each for each in task.get("NetworksAttachments") or () if not each["Network"]["Spec"].get("Ingress")]
     addresses = (address.partition("/")[0] for each in attachments for address in each.get("Addresses") or ())
     if address := routes.attached_among(addresses):

@@ -61,14 +61,14 @@ def update_file(operation: Operation, old: Container | None, new: Container) -> 
         replicas = (each for each in operation.endpoint.last[operation.spec.selector] if not each.parked)
         is_complete = all(each.newest.version == new.version for each in replicas)
         # A rollback writes at its first replica, so that `compose up` cannot bring the failed version back.
-        return _write(operation, old, new) if is_complete or request.kind == Kind.ROLLBACK else None
+        return _write_tag_with_note(operation, old, new) if is_complete or request.kind == Kind.ROLLBACK else None
     if request.kind == Kind.DEPLOY:
         return outdated_file(service, new, operation.endpoint.compose.declared(new), _job_images(operation).values())
     warning = outdated_pin(service, old, new) if old is not None and request.is_manual else None
     return untyped(warning) if warning else None
 
 
-def _write(operation: Operation, old: Container | None, new: Container) -> Reason | None:
+def _write_tag_with_note(operation: Operation, old: Container | None, new: Container) -> Reason | None:
     try:
         file = write_tag(operation.endpoint.compose, _change(operation, new, new.version, old))
     except NotWritten as reason:
@@ -114,7 +114,7 @@ def _change(operation: Operation, container: Container, version: str, old: Conta
 
 
 def _running_versions(endpoint: Endpoint, container: Container) -> dict[str, set[str]]:
-    """Return them by Compose service, for the services of the container's project that run."""
+    """Return the versions that run in the container's project, by Compose service."""
     project = endpoint.project_of(container)
     found = {name: {each.version for each in containers if each.alive} for name, containers in project.items()}
     return {name: versions for name, versions in found.items() if versions}

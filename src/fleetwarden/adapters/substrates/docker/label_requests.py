@@ -28,7 +28,10 @@ _SUBSTITUTES = {
 
 
 def heals(found: Mapping[str, str], opt_in: Collection[str] | None) -> bool:
-    """`opt_in` is the selector's: what only a label switches on. Without it, autoheal's labels only select."""
+    """Whether a workload's labels allow healing.
+
+    `opt_in` lists the features that the selector enables only by label. Without it, autoheal's labels only select.
+    """
     if is_protected(found):
         return False
     if labels.HEAL in found or opt_in is None:
@@ -40,11 +43,16 @@ def heals(found: Mapping[str, str], opt_in: Collection[str] | None) -> bool:
 def requests_of(
     found: Mapping[str, str], opt_in: Collection[str] | None, selected_by: Collection[str]
 ) -> LabelRequests:
-    """`selected_by` has the labels that its selector requires: it has taken those into account."""
+    """Read the requests for healing and updates from a workload's labels.
+
+    `selected_by` names the labels that the selector requires, and has therefore already taken into account.
+    """
     own = {name: value for name, value in found.items() if name.startswith((WATCHTOWER, f"{_AUTOHEAL}."))}
     asks_update = next((name for name in (_ENABLE, _MONITOR_ONLY) if as_boolean(found.get(name))), "")
     refuses = as_boolean(found.get(_ENABLE)) is False and _ENABLE not in selected_by
-    notes = {name: _note(name, value, opt_in) for name, value in sorted(own.items()) if name not in selected_by}
+    notes = {
+        name: _label_warning(name, value, opt_in) for name, value in sorted(own.items()) if name not in selected_by
+    }
     notes |= _invalid_values(found, opt_in)
     if opt_in is None and as_boolean(found.get(_AUTOHEAL)) is False and heals(found, None):
         notes[_AUTOHEAL] = f"use {labels.HEAL}=false" * (_AUTOHEAL not in selected_by)
@@ -79,7 +87,7 @@ def _invalid_values(found: Mapping[str, str], opt_in: Collection[str] | None) ->
     return notes
 
 
-def _note(name: str, value: str, opt_in: Collection[str] | None) -> str:
+def _label_warning(name: str, value: str, opt_in: Collection[str] | None) -> str:
     """The warning for a label without effect, or "" if it is honoured or requests nothing."""
     short = name.removeprefix(WATCHTOWER)
     if name in _HONOURED or not value or (short.startswith("lifecycle.") and short.endswith("-timeout")):

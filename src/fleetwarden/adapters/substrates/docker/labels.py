@@ -61,7 +61,7 @@ NEW, OLD = "_fleetwarden-new", "_fleetwarden-old"  # name suffixes during a repl
 
 
 def replica_name(name: str) -> str:
-    """A container's name outside a replacement."""
+    """Return a container's name without the suffix that it has during a replacement."""
     return name.removeprefix("/").removesuffix(NEW).removesuffix(OLD)
 
 
@@ -87,7 +87,7 @@ def repair_timeout_s(labels: Mapping[str, str]) -> int | None:
 
 
 def config_hash(labels: Mapping[str, str]) -> str:
-    """Identifies the service in the Compose files that a container was made from."""
+    """Return the hash that identifies the Compose service definition a container was created from."""
     return labels.get(CONFIG_HASH) or labels.get(RESTORED_HASH, "")
 
 
@@ -106,10 +106,10 @@ def restarts_after(labels: Mapping[str, str]) -> list[DockerSpec]:
 
 
 def specs_of(name: str, labels: Mapping[str, str]) -> list[DockerSpec]:
-    """The blocks that select a container: by its name, then by its service if it has one.
+    """Return the specs that select a container: by its name, then by its service if it has one.
 
-    `compose run` containers are not replicas.  Nor is a container that only inherits the project and service labels
-    from an image that Compose built: it lacks the `oneoff` label.
+    `compose run` containers are not replicas. Nor is a container that only inherits the project and service labels from
+    an image that Compose built: it lacks the `oneoff` label.
     """
     if SWARM_SERVICE in labels:
         return [DockerSpec(swarm=labels[SWARM_SERVICE])]

@@ -38,7 +38,7 @@ class Leftover:
 
 
 class _Copy(NamedTuple):
-    """`snapshot` is None for a folder of the store whose volume is gone."""
+    """A copy of a workload's data. `snapshot` is None for a folder of the store whose volume is gone."""
 
     id: str
     selector: str
@@ -47,9 +47,10 @@ class _Copy(NamedTuple):
 
 
 class Leftovers:
-    """`image` is the one in which helpers run, or "" for the default.
+    """Finds the things that a plane has left on one engine.
 
-    `unrestored` has the ids of the snapshots whose restore has not succeeded, or is None without a store.
+    `image` is the image in which helpers run, or "" for the default. `unrestored` has the ids of the snapshots whose
+    restore has not succeeded, or is None without a store.
     """
 
     def __init__(
@@ -64,7 +65,7 @@ class Leftovers:
         """
         containers = self._containers()
         _require_no_update(containers)
-        copies = self._copies(containers)
+        copies = self._find_copies(containers)
         if unknown := sorted(set(named) - {each.id for each in copies}):
             raise NotFound(f"the engine has no snapshot {', '.join(unknown)}", hint="nothing was removed")
         kept = [each for each in copies if each.is_unique and each.id not in named]
@@ -75,7 +76,7 @@ class Leftovers:
             *(leftover for each in users for leftover in self._restrictions(each)),
             *(self._copy_leftover(each, is_kept=each in kept) for each in copies),
             *self._store(kept),
-            *self._tags(users, kept),
+            *self._leftover_tags(users, kept),
         ]
 
     def _delete(self, path: str, **query: object) -> None:
@@ -111,8 +112,11 @@ class Leftovers:
 
     # Copies
 
-    def _copies(self, containers: Sequence[Json]) -> list[_Copy]:
-        """The latest copy of a workload without a container is unique, since a prune may have taken its data too."""
+    def _find_copies(self, containers: Sequence[Json]) -> list[_Copy]:
+        """List the data copies, and mark those whose content may exist nowhere else as unique.
+
+        The latest copy of a workload without a container is unique, since a prune may have taken its data too.
+        """
         specs = (labels.specs_of(_name(each), each["Config"].get("Labels") or {}) for each in containers)
         existing = {spec.selector for found in specs for spec in found}
         found = [
@@ -129,7 +133,10 @@ class Leftovers:
         return [*found, *(_Copy(each, "", None, is_unique=True) for each in without_volume)]
 
     def _is_unique(self, selector: str, snapshot: Snapshot) -> bool:
-        """Only the plane's record shows that the service has a copy's content. Another plane's copies have none."""
+        """Whether a snapshot may contain data that exists nowhere else.
+
+        Only the plane's record shows that the service has a copy's content, and another plane's copies have no record.
+        """
         if snapshot.occasion in (Occasion.RESTORE, Occasion.REQUEST, Occasion.CRASH):
             return True
         if self._unrestored is None or not self._state.knows_copy(selector, snapshot.id):
@@ -156,7 +163,10 @@ class Leftovers:
         return Leftover("snapshot", copy.id, partial(self._remove_copy, copy), detail, _UNIQUE_WRITES * is_kept)
 
     def _remove_copy(self, copy: _Copy) -> None:
-        """The volume goes first: the engine refuses that while a container uses the copy."""
+        """Remove a copy's volume and then its files.
+
+        The volume goes first, because the engine refuses to remove it while a container uses the copy.
+        """
         if copy.snapshot is not None:
             self._delete(f"/volumes/{copy.snapshot.volume}")
         snapshot_store.remove_files(self._engine, [copy.id], self._image)
@@ -173,8 +183,11 @@ class Leftovers:
 
     # Images
 
-    def _tags(self, containers: Sequence[Json], kept: Sequence[_Copy]) -> Iterator[Leftover]:
-        """The engine deletes an image with its last tag, so that tag stays while something needs the image."""
+    def _leftover_tags(self, containers: Sequence[Json], kept: Sequence[_Copy]) -> Iterator[Leftover]:
+        """Yield the image tags that the plane has added.
+
+        The engine deletes an image with its last tag, so that tag stays while something needs the image.
+        """
         users = {each["Image"].removeprefix("sha256:"): _name(each) for each in containers}
         for image in self._engine.get("/images/json"):
             tags = sorted(image.get("RepoTags") or ())
@@ -211,7 +224,10 @@ def _is_helper(container: Json) -> bool:
 
 
 def _require_no_update(containers: Sequence[Json]) -> None:
-    """Without its lock, an old container could run beside its successor, or on half of a restore."""
+    """Raise Refused if an update is unfinished or a helper is still copying data.
+
+    Without its lock, an old container could run beside its successor, or on half of a restore.
+    """
     for each in containers:
         name = _name(each)
         if name.endswith((labels.NEW, labels.OLD)):

@@ -17,14 +17,17 @@ _FOLLOW = ("fleetwarden.follow", "fleetwarden/follow")
 def narrowed(
     candidates: list[Candidate], listed: Sequence[Listed], options: Mapping[str, str]
 ) -> tuple[list[Candidate], set[str]]:
-    """Also returns notes. A workload goes by the names of its containers and of its service."""
+    """Return the candidates with the selector's options expressed as labels, and notes for the user.
+
+    A workload matches by the names of its containers and of its service.
+    """
     if options.keys().isdisjoint(NARROWING):
         return candidates, set()
     names = {spec: {spec.name} for spec, _, _ in candidates}
     for entry in listed:
         names.get(entry.spec, set()).add(replica_name(entry.name))
     result: list[Candidate] = []
-    notes = set(_unmatched(set[str]().union(*names.values()), options))
+    notes = set(_unmatched_name_notes(set[str]().union(*names.values()), options))
     for spec, found, reason in candidates:
         own = dict(found)
         if (label := options.get("heal_label", "")) in own:
@@ -46,7 +49,7 @@ def _is_chosen(names: Collection[str], options: Mapping[str, str]) -> bool:
     return is_in(options.get("update_only", ".*")) and not is_in(options.get("update_except", ""))
 
 
-def _unmatched(names: Collection[str], options: Mapping[str, str]) -> Iterator[str]:
+def _unmatched_name_notes(names: Collection[str], options: Mapping[str, str]) -> Iterator[str]:
     for key, purpose in (("update_only", "to update"), ("update_except", "to exclude from updates")):
         if unknown := [
             each.pattern for each in name_patterns(options.get(key, "")) if not any(map(each.fullmatch, names))

@@ -147,14 +147,14 @@ class DockerFleetObserver:
         return list(groups.values())
 
     def observe(self, services: Sequence[Service], at: Micros) -> Mapping[str, ObservedService]:
-        """If only some endpoints fail, their services are unknown, with the cause."""
+        """Observe the services. If only some endpoints fail, their services are unknown, with the cause."""
         errors: list[EngineError] = []
 
         def read(batch: list[Service]) -> list[ObservedService]:
             spec = spec_of(batch[0])
             endpoint = self.endpoint(spec)
             try:
-                found = list((self._swarm if spec.swarm else self._containers)(endpoint, batch, at))
+                found = list((self._observe_swarm if spec.swarm else self._containers)(endpoint, batch, at))
                 endpoint.rejects_reads = False
             except EngineError as error:
                 endpoint.rejects_reads = error.status is not None
@@ -223,7 +223,7 @@ class DockerFleetObserver:
             endpoint.pruned[spec.selector] = pruned(endpoint, spec.selector, replicas) if len(services) == 1 else set()
             declared = _declared(endpoint, service, replicas, alone=len(services) == 1)
             endpoint.resolving[spec.selector] = declared is not None and declared.pending
-            record = _protection(endpoint, service, replicas, alone=len(services) == 1)
+            record = _protection_if_wanted(endpoint, service, replicas, alone=len(services) == 1)
             effects = side_effects(service, replicas, followers.get(spec.selector, ()), declared, endpoint, record)
             observed = observe_containers(
                 service, replicas, endpoint.state, deployable(endpoint, service, replicas), effects, at
@@ -240,7 +240,7 @@ class DockerFleetObserver:
                 observed = replace(observed, ready_in_rollout=observed.ready)
             if service.follow is not None:
                 observed = _with_image(endpoint, spec, service.follow, observed, replicas)
-            containers, age_s = [each.container for each in replicas], _age_s(observed, services)
+            containers, age_s = [each.container for each in replicas], _restore_points_max_age_s(observed, services)
             points = self._restore_points[endpoint].of_containers(spec, containers, age_s)
             ephemeral = observed.ephemeral or crash_copies.latest is not None
             observed = replace(observed, restore_points=points, protection=record, ephemeral=ephemeral)
@@ -309,7 +309,7 @@ class DockerFleetObserver:
         record_defaults(endpoint, replicas, retry=alone)
         return self._clock.monotonic() - began
 
-    def _swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
+    def _observe_swarm(self, endpoint: Endpoint, services: Sequence[Service], at: Micros) -> Iterator[ObservedService]:
         found = read_services(endpoint.engine, {spec_of(service).swarm for service in services}, endpoint.state)
         for service in services:
             spec = spec_of(service)
@@ -324,7 +324,7 @@ class DockerFleetObserver:
             self._keep_template(endpoint, service, swarm)
             observed = swarm.observe(service, at, self._failing_since.get(service.name) or at)
             self._failing_since[service.name] = observed.since
-            points = self._restore_points[endpoint].of_swarm(spec, swarm, _age_s(observed, services))
+            points = self._restore_points[endpoint].of_swarm(spec, swarm, _restore_points_max_age_s(observed, services))
             observed = replace(
                 _with_start_periods(endpoint, observed, swarm),
                 restore_points=points,
@@ -351,7 +351,10 @@ class DockerFleetObserver:
             endpoint.kept_images.keep(service, lambda each: local.get(each, ""))
 
     def _record_image(self, endpoint: Endpoint, service: Service, swarm: SwarmService) -> None:
-        """Prefer the digest, which every node can pull, to a local task's image id, and that to the bare tag."""
+        """Record the image that a Swarm service runs.
+
+        Prefer the digest, which every node can pull, to a local task's image id, and that id to the bare tag.
+        """
         tasks = [task for task in swarm.running if image_of(task["Spec"]) == swarm.image]
         if not tasks or self._recorded_task.get(service.name) == tasks[0]["ID"]:
             return
@@ -392,21 +395,29 @@ def _with_snapshots(
     return replace(observed, snapshots=present, lost_snapshots=lost)
 
 
-def _protection(endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool) -> Protection | None:
-    """The record needs every container of the engine inspected once, so a repair does not wait for it."""
+def _protection_if_wanted(
+    endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool
+) -> Protection | None:
+    """Return the data protection record of a service that follows a registry or is healthy and read alone.
+
+    The record needs every container of the engine inspected once, so a repair does not wait for it.
+    """
     is_wanted = service.follow is not None or (alone and all(each.container.serving for each in replicas))
     return protection_facts.foreseen(endpoint, service, replicas) if is_wanted else None
 
 
-def _age_s(observed: ObservedService, batch: Sequence[Service]) -> float:
-    """How old its restore points may be. A service is observed alone before an action."""
+def _restore_points_max_age_s(observed: ObservedService, batch: Sequence[Service]) -> float:
+    """Return how old a service's restore points may be: 0 if it is observed alone, as before an action."""
     if len(batch) == 1:
         return 0.0
     return HEALTHY_AGE_S if observed.status is ServiceStatus.UP else UNHEALTHY_AGE_S
 
 
 def _declared(endpoint: Endpoint, service: Service, replicas: Sequence[Replica], *, alone: bool) -> Declared | None:
-    """The Compose files are resolved only where an action may follow. A repair waits for no more than that."""
+    """Return the service's Compose declaration, resolving the files only where an action may follow.
+
+    A repair waits only for the files, not for the further examination.
+    """
     first = replicas[0].container
     deploys = any(service.version not in ("", each.container.version) for each in replicas)
     if (deploys and endpoint.compose.known(first) is None) or (
@@ -435,7 +446,10 @@ def _with_image(
 
 
 def _with_start_periods(endpoint: Endpoint, observed: ObservedService, swarm: SwarmService) -> ObservedService:
-    """A health check that a task inherits from its image shows only in its container, and so only on this node."""
+    """Add the start period of each starting task, from its container.
+
+    A health check that a task inherits from its image shows only in its container, and so only on this node.
+    """
 
     def completed(replica: ObservedInstance) -> ObservedInstance:
         container_id = container_of(swarm.slots[replica.id][0]) if replica.starting_since else ""

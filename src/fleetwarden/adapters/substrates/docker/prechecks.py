@@ -14,7 +14,10 @@ from fleetwarden.domain.rollouts.views import Precheck
 
 
 class Prechecks:
-    """For one view or step. `old` is the container to replace, and `image_id` the image of its replacement."""
+    """The prechecks of a rollout, for one view or step.
+
+    `old` is the container to replace, and `image_id` the image of its replacement.
+    """
 
     def __init__(
         self, operation: Operation, background: Background, plan: SnapshotPlan, old: Container, image_id: str
@@ -28,7 +31,7 @@ class Prechecks:
 
     def finding(self, precheck: Precheck) -> str:
         """Return the risk or the obstacle that it has found, or ""."""
-        return self._background.failure(self._key, self._name(precheck))
+        return self._background.failure(self._key, self._job_name(precheck))
 
     def begin(self, wanted: Sequence[Precheck]) -> None:
         work: dict[Precheck, Callable[[], str]] = {
@@ -39,16 +42,20 @@ class Prechecks:
         }
         for precheck, state in self.states(wanted).items():
             if state is JobState.ABSENT:
-                self._background.begin(self._key, self._name(precheck), work[precheck], quick_s=0)
+                self._background.begin(self._key, self._job_name(precheck), work[precheck], quick_s=0)
 
-    def _name(self, precheck: Precheck) -> str:
-        """Another tool may recreate the container, which then has another writable layer."""
+    def _job_name(self, precheck: Precheck) -> str:
+        """Return the name of a precheck's background job.
+
+        The layer check's name includes the container's id, because a container that another tool recreates has a new
+        writable layer.
+        """
         return f"{precheck} {self._old.id}" if precheck is Precheck.LAYER else precheck
 
     def _state(self, precheck: Precheck) -> JobState:
         if precheck is Precheck.DATABASES:
             return self._plan.examination_state
-        return self._background.state(self._key, self._name(precheck))
+        return self._background.state(self._key, self._job_name(precheck))
 
     def _applies(self, precheck: Precheck) -> bool:
         operation, old = self._operation, self._old

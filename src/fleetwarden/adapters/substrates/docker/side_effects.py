@@ -47,7 +47,7 @@ def side_effects(
     outside = _SAVED if saved_files.applies(service) else _LOST
     deploy = [outside, *[BACKS_UP] * (before_of(service, first) is not None)]
     has_jobs = service.rollout.runs_jobs or (declared is not None and (declared.jobs or declared.pre_start))
-    if has_jobs and (jobs := _jobs(service, first, declared, endpoint)[0]):
+    if has_jobs and (jobs := _describe_jobs(service, first, declared, endpoint)[0]):
         deploy.append(f"it runs {jobs} {BEFORE_REPLICAS}")
     if record is not None and record.paths:
         deploy.append("every replica stops while its data is copied")
@@ -89,9 +89,12 @@ def _effect_of_compose_up(service: Service, container: Container) -> str:
 
 
 def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declared | None, endpoint: Endpoint) -> str:
-    """Why a deploy needs approval, or "": it runs a job, or might miss what `docker compose up` would do."""
+    """Return the reason why a deploy needs approval, or "".
+
+    The deploy may run a job, or miss something that `docker compose up` would do.
+    """
     first, kept = replicas[0].container, _KEPT if _keeps_old_defaults(replicas, declared, endpoint) else ""
-    jobs, other_job = _jobs(service, first, declared, endpoint)
+    jobs, other_job = _describe_jobs(service, first, declared, endpoint)
     unasked = (
         "" if service.rollout.runs_jobs else jobs and f"it runs {jobs} (to do that unasked, set rollout.jobs: run)"
     )
@@ -99,7 +102,9 @@ def unconfirmed(service: Service, replicas: Sequence[Replica], declared: Declare
     unresolved = endpoint.engine.is_podman and declared and declared.problem and not spec_of(service).trust_clone
     hidden = _FIXED if unresolved and _has_own_network(first) else ""
     cut_off = _CUT_OFF * any(replica.cut_off for replica in replicas)
-    return "; and ".join(filter(None, (*skipped, _lost_in_clone(service, replicas, declared), hidden, kept, cut_off)))
+    return "; and ".join(
+        filter(None, (*skipped, _clone_loss_warning(service, replicas, declared), hidden, kept, cut_off))
+    )
 
 
 def _has_own_network(container: Container) -> bool:
@@ -121,15 +126,20 @@ def outdated_file(
 
 
 def outdated_pin(service: Service, left: Container, restored: Container) -> str:
-    """The same for a rollback. A person may have followed that warning since the files were read."""
+    """Return the warning that `docker compose up` would undo a rollback to another tag, or "".
+
+    A person may have followed the warning of `outdated_file` since the files were read.
+    """
     files = ", ".join(files_of(restored))
     if not (service.follow and files) or spec_of(service).override_file or same_tag(left.version, restored.version):
         return ""
     return f"make sure that {files} names the tag {unpinned(restored.version)} again, or docker compose up undoes it"
 
 
-def _jobs(service: Service, container: Container, declared: Declared | None, endpoint: Endpoint) -> tuple[str, str]:
-    """Those that a deploy would run, in words, and why it would skip another."""
+def _describe_jobs(
+    service: Service, container: Container, declared: Declared | None, endpoint: Endpoint
+) -> tuple[str, str]:
+    """Describe the jobs that a deploy would run, and the reason why it would skip another job."""
     found = awaited_jobs(container, declared, endpoint, follow=service.follow)
     names = [
         *(f"its job {name}" for name in found.runnable[:3]),
@@ -143,7 +153,7 @@ def _keeps_old_defaults(replicas: Sequence[Replica], declared: Declared | None, 
     return unresolved and any(each.container.image_id in endpoint.uninspectable for each in replicas)
 
 
-def _lost_in_clone(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> str:
+def _clone_loss_warning(service: Service, replicas: Sequence[Replica], declared: Declared | None) -> str:
     if (
         declared is None
         or not declared.problem

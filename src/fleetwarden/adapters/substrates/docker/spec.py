@@ -62,7 +62,7 @@ class DockerSpec(Record):
 
     @property
     def name(self) -> str:
-        """The one that discovery proposes for its service."""
+        """The service name that discovery proposes for this workload."""
         return self.swarm or self.container or f"{self.project}-{self.service}"
 
     @property
@@ -110,7 +110,10 @@ def spec_of(service: Service) -> DockerSpec:
 
 
 def endpoint_problem(endpoint: str) -> str | None:
-    """The message omits the value, which may contain a password."""
+    """Return the error message for an invalid endpoint, or None.
+
+    The message omits the value, which may contain a password.
+    """
     if _ENDPOINT.fullmatch(endpoint):
         return None
     return "invalid docker endpoint; expected local, unix:///PATH, tcp://HOST:PORT or ssh://[USER@]HOST[:PORT]"
@@ -150,7 +153,7 @@ def read_docker(findings: Findings, node: Node, folder: str) -> DockerSpec | Non
         **_connection(findings, keys, folder),
         host=read_host(findings, keys.get("host")),
         registry_auth="registry_auth" in keys and keys["registry_auth"].value is True,
-        capabilities=_capabilities(findings, keys),
+        capabilities=_parse_capabilities(findings, keys),
         health=(health := _health(findings, keys)),
         folder=folder if health.command else "",
         override_file=str(Path(folder, text(findings, "docker override_file", file) or ""))
@@ -196,7 +199,7 @@ def _connection(findings: Findings, keys: Mapping[str, Node], folder: str) -> di
     return {"endpoint": endpoint, "tls": tls}
 
 
-def _capabilities(findings: Findings, keys: Mapping[str, Node]) -> Capabilities:
+def _parse_capabilities(findings: Findings, keys: Mapping[str, Node]) -> Capabilities:
     node = keys.get("self_healing_s")
     if "swarm" not in keys:
         for key in filter(keys.__contains__, _SWARM_ONLY):

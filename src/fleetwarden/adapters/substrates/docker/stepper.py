@@ -134,26 +134,26 @@ class _Steps:
     def view(self, store_url: str) -> View:
         endpoint, rollout = self._endpoint, self._rollout
         self._track()
-        found = self._replicas()
+        found = self._read_replicas()
         if any(each.newest.health == "unhealthy" or each.newest.exit_code for each in found):
             found = self._with_latest_probes(found)
         if not found:
             stopped = endpoint.last[self._spec.selector]
             reason = f"{self._spec.selector} is stopped; start it first" if stopped else endpoint.not_found(self._spec)
             return View(failure=Halt(code="not_running" if stopped else "no_such_replica", reason=untyped(reason)))
-        self._await_files(found[0].container)
+        self._require_files_resolved(found[0].container)
         targets, failure, image_id = [each for each in found if self._is_target(each)], None, ""
         try:
             if not rollout.has_acted:
-                self._check(found, targets, store_url)
+                self._check_preconditions(found, targets, store_url)
             elif self._kind == Kind.DEPLOY and not targets:
                 raise Refused(f"{self._spec.selector} was stopped or paused meanwhile", code="not_running")
-            image_id = self._image()
+            image_id = self._wanted_image_id()
         except Refused as error:
             if error.code == "not_ready":
                 raise Retryable(str(error)) from error
             failure = self._halt_for(error)
-        first, scope = self._first(found), self._scope(image_id)
+        first, scope = self._leading_container(found), self._scope(image_id)
         declared = endpoint.compose.declared(first)
         backups = Backups(self.operation, self._background, rollout, first)
         snapshots = Snapshots(self.operation, self._background, rollout, found)
@@ -162,7 +162,7 @@ class _Steps:
         if Precheck.FILES in states and (obstacle := prechecks.finding(Precheck.FILES)):
             failure = failure or Halt(code=TAG_UNWRITABLE, reason=untyped(obstacle))
         risks = (
-            self._moved_data(first, image_id) if scope.moved_data else "",
+            self._moved_data_warning(first, image_id) if scope.moved_data else "",
             prechecks.finding(Precheck.LAYER) if Precheck.LAYER in states else "",
             backups.risk(found) if scope.backup else "",
         )
@@ -170,7 +170,7 @@ class _Steps:
         missing = source_risk(self._call, endpoint, first, compares=compares) if scope.lost_folders else ""
         startup_s = max(first.startup_s, *(each.newest.startup_s for each in found))
         return View(
-            replicas=tuple(self._replica(each, image_id) for each in targets),
+            replicas=tuple(self._replica_view(each, image_id) for each in targets),
             risks=tuple(filter(None, (missing, *risks))),
             backup=backups.view() if scope.backup else None,
             jobs=Jobs(self.operation, self._background, rollout, first).view(image_id) if scope.jobs else (),
@@ -178,7 +178,7 @@ class _Steps:
             data=snapshots.view() if scope.data and snapshots.applies else None,
             protection=snapshots.protection,
             companions=snapshots.plan.to_judge,
-            failure=failure or self._failure(targets),
+            failure=failure or self._find_halt(targets),
             prepared=bool(image_id) or self._kind == Kind.RESTART,
             preparing=f"pulling {self.operation.version}" if self._background.running(self._key, PULL) else "",
             prechecks=states,
@@ -189,7 +189,7 @@ class _Steps:
             stable_s=STABLE_S * (self._kind in ROLLOUTS or rollout.start_first),
             has_volume=first.has_volume,
             needs_volume=endpoint.needs_volume(first),
-            caveat="" if failure else "; ".join(filter(None, (self._caveat(targets), declared.skipped_hooks))),
+            caveat="" if failure else "; ".join(filter(None, (self._caveat_message(targets), declared.skipped_hooks))),
         )
 
     def _track(self) -> None:
@@ -200,8 +200,8 @@ class _Steps:
             own_stops.recall(self.operation, self._rollout)
         endpoint.rollouts.track(self._key, self._spec, self._rollout, self._call.wake)
 
-    def _first(self, found: Sequence[Found]) -> Container:
-        """The container of the replica that is being replaced, or else of the first."""
+    def _leading_container(self, found: Sequence[Found]) -> Container:
+        """Return the container of the replica that is being replaced, or else of the first replica."""
         return next((each for each in found if each.name == self._rollout.replica), found[0]).container
 
     def _scope(self, image_id: str) -> preparation.Scope:
@@ -214,13 +214,16 @@ class _Steps:
             return Halt(code=error.code, reason=reason)
         return Halt(code=error.code, reason=untyped(str(error)))
 
-    def _await_files(self, container: Container) -> None:
-        """A plane that has just started does not know the jobs and hooks of a deploy yet."""
+    def _require_files_resolved(self, container: Container) -> None:
+        """Raise Retryable while the Compose files of a deploy are still being resolved.
+
+        A plane that has just started does not know the deploy's jobs and hooks yet.
+        """
         unchecked = not self._rollout.has_acted and self._endpoint.resolving.get(self._spec.selector)
         if self._kind == Kind.DEPLOY and (self._endpoint.compose.declared(container).pending or unchecked):
             raise Retryable(UNANSWERED)
 
-    def _moved_data(self, old: Container, image_id: str) -> str:
+    def _moved_data_warning(self, old: Container, image_id: str) -> str:
         endpoint = self._endpoint
         if not old.has_volume or old.image_id == image_id:
             return ""
@@ -229,13 +232,19 @@ class _Steps:
         return moved_data(old, defaults, declared, config)
 
     def _with_latest_probes(self, found: Sequence[Found]) -> list[Found]:
-        """They tell a failure of the release from an outage that is reaching all replicas."""
+        """Read the replicas again, with the latest probe results of the healthy containers.
+
+        Those results distinguish a failure of the release from an outage that is reaching all replicas.
+        """
         for container in (each.container for each in found if each.container.health == "healthy"):
             self._endpoint.inventory.invalidate(container.id)
-        return self._replicas()
+        return self._read_replicas()
 
-    def _replicas(self) -> list[Found]:
-        """Only events tell a crash of a replaced replica from another tool's stop, and a list can be ahead of them."""
+    def _read_replicas(self) -> list[Found]:
+        """Read the replicas that are not parked, waiting briefly for the events of a recent exit.
+
+        Only events distinguish a crash of a replaced replica from another tool's stop, and a list can be ahead of them.
+        """
         clock = self._endpoint.clock
         while True:
             found = [each for each in self._endpoint.replicas_of(self._spec) if not each.parked]
@@ -254,7 +263,7 @@ class _Steps:
             return not replica.untouchable
         return self._kind == Kind.RESTART and self._call.request.is_manual
 
-    def _check(self, found: Sequence[Found], targets: Sequence[Found], store_url: str) -> None:
+    def _check_preconditions(self, found: Sequence[Found], targets: Sequence[Found], store_url: str) -> None:
         check_not_self(self._endpoint, self._spec, None, store_url)
         self._endpoint.examine(self._spec, found)
         guards.check_containers(self._call.request, self._call.service, self._endpoint)
@@ -268,7 +277,7 @@ class _Steps:
             if not each.container.was_observed(self._call.observed, or_crashed_since=replaces):
                 raise Refused(f"{each.name} has changed since it was observed", code="target_changed")
 
-    def _image(self) -> str:
+    def _wanted_image_id(self) -> str:
         """The id of the wanted image, or "" until it has been pulled. The first new container pins it."""
         if self._kind == Kind.RESTART or self._background.running(self._key, PULL):
             return ""
@@ -281,13 +290,16 @@ class _Steps:
         return image
 
     def _created_definition(self) -> str:
-        """That of a new container, since the outcome of its creation is lost if the plane was killed meanwhile."""
+        """Return the definition of a container that this rollout has created, or "".
+
+        It is read from the container, since the outcome of the creation is lost if the plane was killed meanwhile.
+        """
         may_have_created = self._rollout.replacing or Verb.CREATE in self._rollout.begun_at
         found = self._endpoint.last[self._spec.selector] if may_have_created else ()
-        copies = (self._copies(each)[1] for each in found)
+        copies = (self._old_and_new(each)[1] for each in found)
         return next((each.revision.definition for each in copies if each is not None), "")
 
-    def _failure(self, targets: Sequence[Found]) -> Halt | None:
+    def _find_halt(self, targets: Sequence[Found]) -> Halt | None:
         for replica in (each for each in targets if each.name != self._rollout.replica):
             other = self._kind in ROLLOUTS and replica.container.labels.get(labels.ACTION) != self._key
             if replica.name in self._rollout.replaced and (other or replica.stopped_by_other):
@@ -305,7 +317,7 @@ class _Steps:
                     return Halt(code=NOT_UP, reason=untyped(reason))
         return None
 
-    def _caveat(self, targets: Sequence[Found]) -> str:
+    def _caveat_message(self, targets: Sequence[Found]) -> str:
         if self._kind == Kind.DEPLOY and (reason := self._background.failure(self._key, PULL)):
             return f"the image on the engine was used, and the registry was not checked for a newer one: {reason}"
         revision = self.operation.revision
@@ -325,8 +337,8 @@ class _Steps:
             self._kind != Kind.RESTART or bool(images.local_id(self._endpoint.engine, container.image_id))
         )
 
-    def _copies(self, replica: Found) -> tuple[Container | None, Container | None]:
-        """Its old and its new container."""
+    def _old_and_new(self, replica: Found) -> tuple[Container | None, Container | None]:
+        """Return the replica's old and new container. Either may be None."""
         pair = [each for each in (replica.container, replica.leftover) if each is not None]
         for container in pair:
             if container.labels.get(labels.ACTION) == self._key and labels.REPLACES in container.labels:
@@ -352,8 +364,8 @@ class _Steps:
             return container.labels.get(labels.ACTION) == self._key
         return self._restarted(container)
 
-    def _replica(self, found: Found, image_id: str) -> Replica:
-        old, new = self._copies(found)
+    def _replica_view(self, found: Found, image_id: str) -> Replica:
+        old, new = self._old_and_new(found)
         newest, awaited = new or found.container, found.name == self._rollout.replica
         beside = self._rollout.start_first if awaited else old is not None and old.serving and self._starts_first(old)
         is_suspended = self._endpoint.state.history(found.container.id).restart_policy is not None
@@ -364,15 +376,15 @@ class _Steps:
         )
         return Replica(
             id=found.name,
-            old=None if old is None else self._copy(old, drains=held and beside),
-            new=None if new is None else self._awaited(new) if awaited else self._copy(new),
+            old=None if old is None else self._copy_view(old, drains=held and beside),
+            new=None if new is None else self._awaited(new) if awaited else self._copy_view(new),
             current=self._kind == Kind.RESTART
             or (configured and (newest.version, newest.image_id) == (self.operation.version, image_id)),
             creates=self._kind in ROLLOUTS or beside,
             leftover=new is None and (found.leftover is not None or parked),
         )
 
-    def _copy(self, container: Container, *, drains: bool = False) -> Copy:
+    def _copy_view(self, container: Container, *, drains: bool = False) -> Copy:
         replica = self._endpoint.replica(container)
         if replica.completed and self._is_own_run(container):
             return Copy(life=Life.READY, identity=container.identity, checked=True)  # a job is up once it has completed
@@ -409,13 +421,13 @@ class _Steps:
         listened = bool(watches_port) and self._endpoint.ports.has_listened(self._call.service, container)
         if container.health != "healthy" and self._endpoint.probe([[container]], self._endpoint.clock.now()):
             container = self._endpoint.checks.applied_to(container)
-        copy = self._copy(container)
+        copy = self._copy_view(container)
         relapsed = container.state == "running" and copy.life is not Life.READY and not copy.never_ready
         if relapsed and (fresh := self._endpoint.inventory.inspect(container.id)):  # or it has only just become ready
-            copy = self._copy(container := fresh)
+            copy = self._copy_view(container := fresh)
         age = self._endpoint.clock.now() - container.started_at
         earlier_s = self._endpoint.replica(container).crashed_after_s
-        copy = replace(copy, ran_s=self._run_s(container), listened=listened)
+        copy = replace(copy, ran_s=self._run_length_s(container), listened=listened)
         if container.restart_count and container.alive:
             further = container.state == "running" and outlasts(age, earlier_s)
             copy = replace(copy, crashes=CRASHES_TOLERATED if further else container.restart_count)
@@ -424,8 +436,8 @@ class _Steps:
             return replace(copy, life=Life.PENDING, busy=self._background.running(self._key, container.id + HOOK))
         return copy
 
-    def _run_s(self, container: Container) -> float:
-        """The length of its latest run, or of the runs of its crash loop if those were longer."""
+    def _run_length_s(self, container: Container) -> float:
+        """Return the length of the container's latest run, or of its crash loop's runs if those were longer."""
         if container.state in ("running", "paused"):
             latest = self._endpoint.clock.now() - container.started_at
         else:
@@ -453,26 +465,31 @@ class _Steps:
         elif step.verb is Verb.RESET_JOBS and replicas:
             self._reset_jobs(replicas[0].container)
         elif step.job and replicas:
-            Jobs(self.operation, self._background, self._rollout, replicas[0].container).step(self._image)
+            Jobs(self.operation, self._background, self._rollout, replicas[0].container).step(self._wanted_image_id)
         else:
             self._on_replica(step, replicas)
 
     def _examine(self, found: Sequence[Found]) -> None:
         if found:  # otherwise the next view says why not
-            plan, image_id = SnapshotPlan(self.operation, self._background, self._rollout, found), self._image()
-            prechecks = Prechecks(self.operation, self._background, plan, self._first(found), image_id)
+            plan, image_id = (
+                SnapshotPlan(self.operation, self._background, self._rollout, found),
+                self._wanted_image_id(),
+            )
+            prechecks = Prechecks(self.operation, self._background, plan, self._leading_container(found), image_id)
             prechecks.begin(self._scope(image_id).prechecks)
 
     def _on_replica(self, step: Step, replicas: Sequence[Found]) -> None:
         name = step.replica or self._rollout.replica
         if (replica := next((each for each in replicas if each.name == name), None)) is None:
             raise Refused(f"{name} was removed", code="target_changed")
-        old, new = self._copies(replica)
+        old, new = self._old_and_new(replica)
         chosen = new if step.new else old
         if step.verb is Verb.RESTORE:
             self._restore(replica, old, new)
         elif step.verb is Verb.CREATE and old is not None and new is None:
-            self._create(old, () if step.replica else replicas)  # before a snapshot, the others are about to stop
+            self._create_replacement(
+                old, () if step.replica else replicas
+            )  # before a snapshot, the others are about to stop
         elif step.verb is Verb.START:
             self._start(old, new)
         elif step.verb is Verb.COMMIT and new is not None:
@@ -496,9 +513,11 @@ class _Steps:
         operation, self.operation.wrote = Operation(self._endpoint, replace(self._call, deadline=deadline)), True
         self._background.begin(self._key, name, lambda: call(operation) or "")
 
-    def _create(self, old: Container, replicas: Sequence[Found]) -> None:
+    def _create_replacement(self, old: Container, replicas: Sequence[Found]) -> None:
         version, image_id = (
-            (old.version, old.image_id) if self._kind == Kind.RESTART else (self.operation.version, self._image())
+            (old.version, old.image_id)
+            if self._kind == Kind.RESTART
+            else (self.operation.version, self._wanted_image_id())
         )
         others = self._rollout.start_first or any(
             each.container.serving and each.container is not old for each in replicas
@@ -523,12 +542,15 @@ class _Steps:
             self.operation.note(f"these settings followed the new image: {', '.join(changed)}")
         if self._kind == Kind.DEPLOY:  # an injected observer may not have done so
             images.keep(self._endpoint, self._call.service)
-            self.operation.note(self._moved_data(old, image_id))
-        if self._kind == Kind.ROLLBACK and (shortfall := self._shortfall(created)):
+            self.operation.note(self._moved_data_warning(old, image_id))
+        if self._kind == Kind.ROLLBACK and (shortfall := self._unrestored_settings(created)):
             self.operation.evidence[UNRESTORED] = shortfall
 
-    def _shortfall(self, created: Container) -> str:
-        """The settings that a rollback could not restore. Compose's hash alone changes with the image's name."""
+    def _unrestored_settings(self, created: Container) -> str:
+        """Describe the settings that a rollback could not restore, or return "".
+
+        A difference in Compose's hash alone is ignored, because that hash changes with the image's name.
+        """
         revision = self.operation.revision
         if self.operation.served is not None or created.revision.matches(revision):
             return ""
@@ -550,9 +572,10 @@ class _Steps:
         self._in_background(container.id, lambda operation: operation.end_run(ending, ExitCause.INTERRUPTED, verb))
 
     def _suspend_restarts(self, old: Container) -> None:
-        """Under `always`, an engine restart would run it beside the new container, on the same volumes.
+        """Turn off the old container's restart policy if an engine restart would start it again.
 
-        Until that one starts, it has that policy, so that a reboot restores the service even without the plane.
+        Under `always`, it would run beside the new container, on the same volumes. The old container keeps that policy
+        until the new one starts, so that a reboot restores the service even without the plane.
         """
         if old.outlasts_stop:
             recreate.set_restart_policy(self.operation, old, "no")
@@ -561,7 +584,10 @@ class _Steps:
         return not self._rollout.start_first and (container.has_volume or self._endpoint.needs_volume(container))
 
     def _lock_old(self, old: Container) -> None:
-        """A `docker compose restart` that has awaited the same stop starts it first, and the lock then fails."""
+        """Lock the old container against starts, and raise NotCalled if it has already been started again.
+
+        A `docker compose restart` that has awaited the same stop can start the container first.
+        """
         self.operation.lock(old)
         if (fresh := self._endpoint.inventory.inspect(old.id)) is not None and fresh.alive:
             self.operation.wrote = False
@@ -596,7 +622,10 @@ class _Steps:
             self._in_background(new.id + HOOK, hook)
 
     def _was_killed(self, old: Container) -> bool:
-        """By this deploy, perhaps while it saved its data. A timeout below the default shows that this is intended."""
+        """Whether this deploy killed a container that may have been saving its data.
+
+        A stop timeout below the default shows that a kill is intended, so that does not count.
+        """
         own = self._kind == Kind.DEPLOY and self._endpoint.state.history(old.id).own_key == self._key
         return own and old.has_volume and old.exit_code == 137 and old.stop_timeout_s >= STOP_TIMEOUT_S
 

@@ -143,7 +143,7 @@ class DockerSubstrate:
         return judgement
 
     def unmanaged(self, _known: Collection[str]) -> Mapping[str, int]:
-        """Replicas that the plane adds belong to their Compose project or Swarm service."""
+        """Return nothing, since replicas that the plane adds belong to a Compose project or Swarm service."""
         return {}
 
     def close(self) -> None:

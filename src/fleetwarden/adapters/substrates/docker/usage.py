@@ -30,10 +30,10 @@ class UsageMeter:
                 found |= {service.name: Usage(problem=str(error)) for service in batch}
         return found
 
-    def _running(self, batch: Sequence[Service]) -> dict[str, dict[str, tuple[str, Json]]]:
-        """By service and container id, the replica's name and resources, in the form that Swarm has.
+    def _running_containers(self, batch: Sequence[Service]) -> dict[str, dict[str, tuple[str, Json]]]:
+        """Return each running replica's name and resources in Swarm's form, by service and container id.
 
-        A starting replica's use says nothing about load.
+        Starting replicas are left out, because their usage says nothing about load.
         """
         specs = {service.name: spec_of(service) for service in batch}
         endpoint = self._observer.endpoint(spec_of(batch[0]))
@@ -52,7 +52,7 @@ class UsageMeter:
         found = endpoint.replicas([spec.selector for spec in specs.values()])
         return {
             name: {
-                replica.container.id: (replica.name, _resources(replica.container))
+                replica.container.id: (replica.name, _swarm_style_resources(replica.container))
                 for replica in found[spec.selector]
                 if replica.container.state == "running" and replica.container.health != "starting"
             }
@@ -61,7 +61,7 @@ class UsageMeter:
 
     def _measure(self, batch: Sequence[Service]) -> dict[str, Usage]:
         endpoint = self._observer.endpoint(spec_of(batch[0]))
-        engine, at, running = endpoint.engine, endpoint.clock.now(), self._running(batch)
+        engine, at, running = endpoint.engine, endpoint.clock.now(), self._running_containers(batch)
         ids = [container for containers in running.values() for container in containers]
         query = {"stream": 0, "one-shot": 1}
         with ThreadPoolExecutor(SSH_CONCURRENCY if engine.address.startswith("ssh:") else CONCURRENCY) as pool:
@@ -75,21 +75,21 @@ class UsageMeter:
                 found[name] = Usage(problem=f"{problem}; define this signal in signals.yml")
             else:
                 replicas = tuple(
-                    _replica(sample, previous.get(key), *containers[key]) for key, sample in current.items()
+                    _replica_usage(sample, previous.get(key), *containers[key]) for key, sample in current.items()
                 )
                 found[name] = Usage(replicas=replicas, at=at)
         return found
 
 
-def _resources(container: Container) -> Json:
-    """A container can only have a limit of CPU, as `cpus` or as a quota."""
+def _swarm_style_resources(container: Container) -> Json:
+    """Return a container's CPU limit (`cpus` or a quota) in Swarm's form. It can have no CPU request."""
     host = json.loads(container.inspection)["HostConfig"]
     quota = 1e9 * max(0, host.get("CpuQuota") or 0) / (host.get("CpuPeriod") or 100_000)
     return {"Limits": {"NanoCPUs": host.get("NanoCpus") or quota}}
 
 
-def _replica(sample: Json, previous: Json | None, name: str, resources: Json) -> ReplicaUsage:
-    """Memory excludes the inactive page cache, as in `docker stats`."""
+def _replica_usage(sample: Json, previous: Json | None, name: str, resources: Json) -> ReplicaUsage:
+    """Compute a replica's usage from its stats. As in `docker stats`, inactive page cache is excluded."""
     cpu, reserved, limits = None, resources.get("Reservations") or {}, resources.get("Limits") or {}
     if previous is not None and micros(previous["read"]):
         used_ns = sample["cpu_stats"]["cpu_usage"]["total_usage"] - previous["cpu_stats"]["cpu_usage"]["total_usage"]

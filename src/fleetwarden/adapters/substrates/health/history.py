@@ -52,7 +52,7 @@ class ProbeHistory(msgspec.Struct, frozen=True):
 
 
 def judge(check: HealthCheck, memory: ProbeHistory, age_s: float) -> tuple[InstanceStatus, str]:
-    """Status of a live instance of that age, and the reason where it is not simply up."""
+    """Return the status of a live instance of this age, and the reason unless it is simply up."""
     if memory.unreachable:
         return InstanceStatus.UNKNOWN, memory.detail
     needed = "" if memory.failures > check.failures else f" of {check.failures}"

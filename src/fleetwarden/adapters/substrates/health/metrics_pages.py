@@ -33,7 +33,7 @@ JSON: Final = Form("application/json")
 
 
 def get_page(address: str, port: int, path: str, form: Form = METRICS) -> bytes:
-    """Raises Retryable with what went wrong."""
+    """GET a page from a replica, and return its body. Raises Retryable with the cause of a failure."""
     try:
         with closing(HTTPConnection(address, port, timeout=TIMEOUT_S)) as connection:
             connection.request("GET", path, headers=form.headers)

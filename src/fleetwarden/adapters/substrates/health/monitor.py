@@ -37,7 +37,10 @@ class _InFlight(NamedTuple):
 
 
 class ProbeMonitor:
-    """`probes_max` limits concurrent probes, and `budget_s` an observation's wait for them. Thread-safe."""
+    """A thread-safe runner of health probes that keeps each instance's history.
+
+    `probes_max` limits concurrent probes, and `budget_s` limits an observation's wait for them.
+    """
 
     def __init__(self, probes_max: int = 32, budget_s: float = 8.0) -> None:
         self._pool = ProbePool(probes_max)

@@ -41,7 +41,7 @@ def read_health(findings: Findings, node: Node | None, filled: Placeholders) -> 
     return HealthCheck(**values)  # type: ignore[arg-type]
 
 
-def _http(findings: Findings, node: Node, filled: Placeholders) -> str | None:
+def _parse_http(findings: Findings, node: Node, filled: Placeholders) -> str | None:
     url = text(findings, "health http", node)
     if url is not None and not _URL.fullmatch(url):
         findings.problem(node, f"health http: {quoted(node)} is not a URL that begins with http:// or https://")
@@ -49,7 +49,7 @@ def _http(findings: Findings, node: Node, filled: Placeholders) -> str | None:
     return url
 
 
-def _tcp(findings: Findings, node: Node, filled: Placeholders) -> str | None:
+def _parse_tcp(findings: Findings, node: Node, filled: Placeholders) -> str | None:
     if node.value == "{port}":
         filled.check("health tcp", node, "{port}")
         return "{port}"
@@ -68,7 +68,7 @@ def _command(findings: Findings, node: Node, filled: Placeholders) -> tuple[str,
 
 
 _PROBES: Mapping[str, Callable[[Findings, Node, Placeholders], str | tuple[str, ...] | None]] = {
-    "http": _http,
-    "tcp": _tcp,
+    "http": _parse_http,
+    "tcp": _parse_tcp,
     "command": _command,
 }

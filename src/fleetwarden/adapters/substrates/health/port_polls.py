@@ -65,12 +65,12 @@ class Poll:
         if self.routes is None:
             self.ports, self.problem, self.failures, self.asked_s = None, "", 0, began_s
             return INTERVAL_S
-        results = {port: self._result(port, route) for port, route in self.routes.items()}
+        results = {port: self._poll_port(port, route) for port, route in self.routes.items()}
         self.answered |= {port for port, result in results.items() if self._has_worked(port, result)}
         failing = [port for port in sorted(self.answered) if not 0 < results.get(port, CLOSED) < SERVER_ERROR]
         self.failures = self.failures + 1 if failing else 0
         is_outage = self.repeats and self.failures >= FAILURES
-        self.problem = _words(failing[0], results.get(failing[0], CLOSED)) if is_outage else ""
+        self.problem = _outage_message(failing[0], results.get(failing[0], CLOSED)) if is_outage else ""
         is_mute = bool(results) and all(self.silences.get(port, 0) >= SILENT_POLLS_MAX for port in results)
         is_good = not failing and (bool(self.answered) or is_mute)
         self.bad_since_s = None if is_good else self.bad_since_s or began_s
@@ -79,7 +79,7 @@ class Poll:
             self.asked_s = time.monotonic()
         return self._pause_s(is_good=is_good)
 
-    def _result(self, port: int, route: tuple[str, int] | None) -> int:
+    def _poll_port(self, port: int, route: tuple[str, int] | None) -> int:
         if route is None or self.silences.get(port, 0) >= SILENT_POLLS_MAX:
             self.silences[port] = SILENT_POLLS_MAX
             return OTHER_PROTOCOL
@@ -90,7 +90,10 @@ class Poll:
         return result
 
     def _has_worked(self, port: int, result: int) -> bool:
-        """An `expected` port counts once a connection has shown that the plane has a route to it."""
+        """Whether a poll result shows that the port has worked, so that later failures count.
+
+        An `expected` port counts once a connection has shown that the plane has a route to it.
+        """
         return 0 < result < SERVER_ERROR or (port in self.expected and result != CLOSED)
 
     def _pause_s(self, *, is_good: bool) -> float:
@@ -107,7 +110,7 @@ class Poll:
         )
 
 
-def _words(port: int, result: int) -> str:
+def _outage_message(port: int, result: int) -> str:
     if result == CLOSED:
         return f"it runs, but no longer accepts connections on port {port}"
     if SERVER_ERROR <= result < NO_ANSWER:
@@ -135,14 +138,14 @@ class PortPolls:
         return poll
 
     def begin(self, replica: str, poll: Poll) -> None:
-        """Poll a new run. After a run that had a problem, the same ports have to answer."""
+        """Start polling a replica's new run. If the last run had a problem, the same ports must respond."""
         with self._changed:
             if (before := self._polls.get(replica)) is not None and before.problem:
                 poll.answered |= before.answered
             poll.observed_s = time.monotonic()
             self._polls[replica] = poll
             if self._thread is None:
-                self._thread = Thread(target=self._schedule, name="port-polls", daemon=True)
+                self._thread = Thread(target=self._run_scheduler, name="port-polls", daemon=True)
                 self._thread.start()
             self._changed.notify()
 
@@ -167,20 +170,20 @@ class PortPolls:
             self._changed.notify()
         self._pool.close()
 
-    def _schedule(self) -> None:
+    def _run_scheduler(self) -> None:
         with self._changed:
             while not self._closed:
                 now_s = time.monotonic()
                 self._polls = {key: each for key, each in self._polls.items() if now_s - each.observed_s < FORGOTTEN_S}
                 running = [each for each in self._polls.values() if each.run]
                 for poll in running:
-                    if poll.due_s <= now_s + _together_s(poll):
+                    if poll.due_s <= now_s + _batching_slack_s(poll):
                         poll.due_s = math.inf
-                        self._pool.submit(partial(self._run, poll))
+                        self._pool.submit(partial(self._run_poll, poll))
                 self._wakes_s = min([now_s + FORGOTTEN_S, *(each.due_s for each in running)])
                 self._changed.wait(self._wakes_s - now_s)
 
-    def _run(self, poll: Poll) -> ProbeResult:
+    def _run_poll(self, poll: Poll) -> ProbeResult:
         before, began_s, pause_s = poll.problem, time.monotonic(), INTERVAL_S
         try:
             pause_s = poll.ask()
@@ -194,6 +197,6 @@ class PortPolls:
         return ProbeResult(not poll.problem, poll.problem)
 
 
-def _together_s(poll: Poll) -> float:
+def _batching_slack_s(poll: Poll) -> float:
     """How much earlier a routine poll may run, so that an idle plane wakes for many at once."""
     return INTERVAL_S / 10 if poll.bad_since_s is None else 0.0

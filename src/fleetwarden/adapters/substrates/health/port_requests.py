@@ -121,14 +121,14 @@ def _redirected_path(answer: bytes, address: str, port: int) -> bytes:
 
 def _connect(address: str, port: int) -> socket.socket:
     try:
-        return _connected(socket.AF_INET6 if ":" in address else socket.AF_INET, address, port)
+        return _open_socket(socket.AF_INET6 if ":" in address else socket.AF_INET, address, port)
     except OSError:
         if address != "::1":
             raise
-        return _connected(socket.AF_INET, "127.0.0.1", port)  # a container may lack IPv6, and the socket takes both
+        return _open_socket(socket.AF_INET, "127.0.0.1", port)  # a container may lack IPv6, and the socket takes both
 
 
-def _connected(family: int, address: str, port: int) -> socket.socket:
+def _open_socket(family: int, address: str, port: int) -> socket.socket:
     connection = socket.socket(family)
     try:
         connection.settimeout(ANSWER_S)

@@ -60,12 +60,12 @@ def http_probe(url: str, timeout_s: float, authorization: str = "") -> ProbeResu
         parts = urlsplit(url)
         secure, host = parts.scheme == "https", parts.hostname or ""
         port = parts.port or (443 if secure else 80)
-        with _connected((host, port), deadline) as plain:
+        with _connect((host, port), deadline) as plain:
             if not secure:
-                return _http_status(_exchange(plain, parts, authorization, deadline))
+                return _parse_status_line(_exchange(plain, parts, authorization, deadline))
             plain.settimeout(deadline.left())
             with ssl.create_default_context().wrap_socket(plain, server_hostname=host) as wrapped:
-                return _http_status(_exchange(wrapped, parts, authorization, deadline))
+                return _parse_status_line(_exchange(wrapped, parts, authorization, deadline))
     except TimeoutError:
         return ProbeResult(False, f"no answer within {timeout_s:g} s")
     except (OSError, ValueError) as error:
@@ -75,7 +75,7 @@ def http_probe(url: str, timeout_s: float, authorization: str = "") -> ProbeResu
 def tcp_probe(port: int, timeout_s: float, host: str = "127.0.0.1") -> ProbeResult:
     """Healthy if the host accepts a connection on the port."""
     try:
-        with _connected((host, port), _Deadline(timeout_s)):
+        with _connect((host, port), _Deadline(timeout_s)):
             return ProbeResult(True, f"port {port} accepts")
     except TimeoutError:
         return ProbeResult(False, f"port {port} did not accept within {timeout_s:g} s")
@@ -177,7 +177,7 @@ class ProbePool:
                 self._open -= 1
 
 
-def _connected(address: tuple[str, int], deadline: _Deadline) -> socket.socket:
+def _connect(address: tuple[str, int], deadline: _Deadline) -> socket.socket:
     connection = socket.create_connection(address, timeout=deadline.left())
     if connection.getsockname() == connection.getpeername():
         # TCP self-connect: nothing is listening, and the kernel picked the same port as our source port.
@@ -211,7 +211,7 @@ def _exchange(connection: socket.socket, url: SplitResult, authorization: str, d
         response += part
 
 
-def _http_status(line: bytes) -> ProbeResult:
+def _parse_status_line(line: bytes) -> ProbeResult:
     found = _STATUS_LINE.match(line)
     if found is None:
         return ProbeResult(False, "the answer is not HTTP" if line else "the connection was closed without an answer")

@@ -74,7 +74,10 @@ class KubernetesActuator:
         return DEADLINE_S
 
     def refusal(self, request: ActionRequest, service: Service) -> str | None:
-        """Runs the checks on the watch caches, so that most refusals come before an approval or a budget is spent."""
+        """Return the reason why the request would be refused, or None, judging from the watch caches.
+
+        Most refusals thus come before an approval or a budget is spent.
+        """
         try:
             _check_request(request, service)
             cache = self._clusters.cached(spec_of(service))
@@ -83,10 +86,10 @@ class KubernetesActuator:
             _check_workload(request, service, workload, cache)
             if "replica" in request.params:
                 _pod_to_evict(request, service, workload, cache)
-            elif _count(request, service) is None:
+            elif _requested_count(request, service) is None:
                 disruption.check_rollout(cache, spec_of(service), workload, request)
             elif self._drain_provider is None:
-                self._drain(request, service, workload, cache)
+                self._drain_evidence(request, service, workload, cache)
         except Refused as error:
             return f"{error.code}: {error}"
         except FleetError:  # the cache is unavailable; `actuate` checks in any case
@@ -118,7 +121,7 @@ class KubernetesActuator:
         _check_fence(call, workload)
         self._check_not_self(request, call.service, workload, reader)
         _check_workload(request, call.service, workload, reader)
-        outcome = (self._evict if "replica" in request.params else self._write)(call, workload, reader)
+        outcome = (self._evict if "replica" in request.params else self._patch_workload)(call, workload, reader)
         events.emit(reader.api, spec, workload, request, outcome.detail)
         return outcome
 
@@ -134,12 +137,12 @@ class KubernetesActuator:
         detail = f"evicted pod {pod.metadata.name} of {call.service.spec}"
         return Outcome(ok=True, detail=detail, evidence={"uid": workload.metadata.uid, "pod_uid": pod.metadata.uid})
 
-    def _write(self, call: ActuationCall, workload: Workload, reader: Reader) -> Outcome:
+    def _patch_workload(self, call: ActuationCall, workload: Workload, reader: Reader) -> Outcome:
         request, spec = call.request, spec_of(call.service)
-        drained = self._drain(request, call.service, workload, reader)
-        patch, detail = _patch(call, workload)
+        drained = self._drain_evidence(request, call.service, workload, reader)
+        patch, detail = _build_patch(call, workload)
         shortfall = ""
-        if _count(request, call.service) is None and (
+        if _requested_count(request, call.service) is None and (
             effect := disruption.check_rollout(reader, spec, workload, request)
         ):
             detail += f" ({effect})"
@@ -150,7 +153,7 @@ class KubernetesActuator:
             if template is not image_only and not _names_only_template(request):
                 detail += ", and restored the rest of its pod template"
         self._check_deadline(call)
-        pods = pod_choice.mark(call, reader, workload, _count(request, call.service) or 0)
+        pods = pod_choice.mark(call, reader, workload, _requested_count(request, call.service) or 0)
         self._check_deadline(call)
         written = reader.api.patch(WORKLOADS[spec.workload_kind], spec.namespace, spec.name, patch)
         self._clusters.written[spec] = time.monotonic(), written
@@ -160,7 +163,7 @@ class KubernetesActuator:
             manager, advice = self._return_template(reader, spec, written)
             detail += advice
         detail += _sync_warning(request, written)
-        if spec.workload_kind == STATEFUL_SET and _count(request, call.service) is None:
+        if spec.workload_kind == STATEFUL_SET and _requested_count(request, call.service) is None:
             try:
                 detail += self._unblock(call, reader, written)
             except FleetError as error:
@@ -192,16 +195,19 @@ class KubernetesActuator:
             raise NotCalled(f"the deadline for changing {call.service.spec} has passed")
 
     def _check_not_self(self, request: ActionRequest, service: Service, workload: Workload, reader: Reader) -> None:
-        """Every action but growth takes a pod down."""
-        spec, count = spec_of(service), _count(request, service)
+        """Refuse an action that would take down a pod that the plane depends on.
+
+        Every action but a scale-up takes a pod down.
+        """
+        spec, count = spec_of(service), _requested_count(request, service)
         if count is None or count < workload.spec.replicas:
             self._self_target.check(spec, workload, reader.pods(spec, workload))
 
-    def _drain(
+    def _drain_evidence(
         self, request: ActionRequest, service: Service, workload: Workload, reader: Reader
     ) -> DrainEvidence | None:
-        """Valid evidence if the request is a reduction, else None.  Raises Refused."""
-        spec, count = spec_of(service), _count(request, service)
+        """Return valid drain evidence if the request is a scale-down, or else None. Raises Refused."""
+        spec, count = spec_of(service), _requested_count(request, service)
         if count is None or count >= workload.spec.replicas:
             return None
         built_in = drain.assess(reader, spec, workload, count, self._clock.now())
@@ -242,7 +248,7 @@ def _sync_warning(request: ActionRequest, workload: Workload) -> str:
     return controller and f"; {undone_by_sync(controller)}"
 
 
-def _count(request: ActionRequest, service: Service) -> int | None:
+def _requested_count(request: ActionRequest, service: Service) -> int | None:
     """The requested replica count, or None for a change of the pod template."""
     if request.kind not in (Kind.SCALE, Kind.START, Kind.STOP):
         return None
@@ -304,7 +310,7 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
     if spec.resource_version not in ("", found.resource_version, found.annotations.used_version):
         message = f"{spec} is at resourceVersion {found.resource_version}, not {spec.resource_version}"
         raise Refused(message, code="stale_version", hint="update or remove kubernetes.resource_version")
-    if (count := _count(request, service)) is not None:
+    if (count := _requested_count(request, service)) is not None:
         deletes_volumes = workload.spec.persistent_volume_claim_retention_policy.when_scaled == "Delete"
         if deletes_volumes and count < workload.spec.replicas:
             raise Refused(
@@ -337,12 +343,15 @@ def _check_workload(request: ActionRequest, service: Service, workload: Workload
         check_schedulable(reader, spec, workload)
 
 
-def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str]:
-    """The patch and its description.  It records the action's key, which later settles an unknown outcome."""
+def _build_patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str]:
+    """Return the patch for the request, and its description.
+
+    The patch records the action's key, which later settles an unknown outcome.
+    """
     request, spec = call.request, spec_of(call.service)
     annotations = {ACTION: call.key, USED_VERSION: spec.resource_version or None}
     change: dict[str, Any]
-    if (count := _count(request, call.service)) is not None:
+    if (count := _requested_count(request, call.service)) is not None:
         previous = workload.spec.replicas or (None if call.observed is None else call.observed.stopped_from) or 0
         annotations[ZEROED] = None if count else f"{request.kind} {previous} {call.key}"
         change, detail = {"replicas": count}, f"scaled {spec} from {workload.spec.replicas} to {count}"
@@ -365,7 +374,10 @@ def _patch(call: ActuationCall, workload: Workload) -> tuple[dict[str, Any], str
 def _earlier_template(
     call: ActuationCall, digest: str, workload: Workload, reader: Reader, image_only: Mapping[str, Any]
 ) -> tuple[Mapping[str, Any], str]:
-    """The patch of the pod template for a rollback, and what it fails to restore. Raises Refused if that is all."""
+    """Return the patch of the pod template for a rollback, and what it fails to restore.
+
+    Raises Refused if the patch would restore nothing.
+    """
     request, spec = call.request, spec_of(call.service)
     try:
         if _names_only_template(request):

@@ -80,7 +80,7 @@ class Api:
         model: type[_Page[T]] = _Page[resource.model]  # type: ignore[name-defined]
         while True:
             try:
-                page = decode(self._page(resource.path(namespace), params), model)
+                page = decode(self._fetch_page(resource.path(namespace), params), model)
             except Refused as error:
                 if self.not_installed(resource, error):
                     return [], ""
@@ -102,8 +102,12 @@ class Api:
                 error = discovery
         return resource.optional and isinstance(error, NotFound)
 
-    def _page(self, path: str, params: Mapping[str, str]) -> bytes:
-        """Streamed, because a response is in a reference cycle and would retain its body until the next collection."""
+    def _fetch_page(self, path: str, params: Mapping[str, str]) -> bytes:
+        """Fetch one page of a list.
+
+        The body is streamed, because a response is in a reference cycle and would retain its body until the next
+        collection.
+        """
         response = self.request("GET", path, params=params, stream=True)
         try:
             return b"".join(response.iter_bytes())
@@ -139,7 +143,7 @@ class Api:
         if name := context.cluster.get("tls-server-name"):
             options["extensions"] = {"sni_hostname": name}
         while True:
-            retried, client = client is not None, self._client(context, rejected=client)
+            retried, client = client is not None, self._client_for(context, rejected=client)
             try:
                 response = client.send(client.build_request(method, path, **options), stream=stream)
                 if response.is_success:
@@ -149,9 +153,9 @@ class Api:
                 failure = Retryable if method == "GET" or isinstance(error, _NOT_SENT) else OutcomeUnknown
                 raise failure(f"no response from the Kubernetes API of context {context.name!r}: {error}") from error
             if retried or response.status_code != 401:
-                raise _error(response, body, context)
+                raise _error_for_response(response, body, context)
 
-    def _client(self, context: Context, rejected: httpx2.Client | None) -> httpx2.Client:
+    def _client_for(self, context: Context, rejected: httpx2.Client | None) -> httpx2.Client:
         with self._lock:
             while self._retired and self._retired[0][0] < time.monotonic():
                 self._retired.pop(0)[1].close()
@@ -178,7 +182,7 @@ def _beginning_of(response: httpx2.Response) -> bytes:
         return next(response.iter_bytes(ERROR_BYTES_MAX), b"")
 
 
-def _error(response: httpx2.Response, body: bytes, context: Context) -> FleetError:
+def _error_for_response(response: httpx2.Response, body: bytes, context: Context) -> FleetError:
     status, message = response.status_code, response.reason_phrase
     with suppress(Retryable):
         message = decode(body, _Status).message[:600]

@@ -23,7 +23,7 @@ def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> lis
     with closing(Clusters(environment)) as clusters:
         for service in services:
             cache = clusters.cached(spec_of(service))
-            for problem in _problems(cache, service, acting=acting and service.mode is Mode.LIVE):
+            for problem in _service_problems(cache, service, acting=acting and service.mode is Mode.LIVE):
                 affected.setdefault(problem, []).append(service.name)
     return [
         type(problem)(f"{names[0]}{f' and {len(names) - 1} more' if names[1:] else ''}: {problem}")
@@ -31,7 +31,7 @@ def diagnose(services: Sequence[Service], environment: Mapping[str, str]) -> lis
     ]
 
 
-def _problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterator[str]:
+def _service_problems(cache: CachedReader, service: Service, *, acting: bool) -> Iterator[str]:
     spec = spec_of(service)
     try:
         cache.api.context()

@@ -32,7 +32,7 @@ _RESERVED = frozenset((ACTION, ZEROED, USED_VERSION, PROTECTED, OUTPUT_LABEL))
 
 
 class _AnnotatedMetadata(Metadata):
-    """With all annotations, which no cache should keep."""
+    """Object metadata with all of its annotations, which no cache should keep."""
 
     annotations: dict[str, str] = msgspec.field(default_factory=dict)  # type: ignore[assignment]
 
@@ -42,7 +42,7 @@ class _Annotated(Workload):
 
     @property
     def settings(self) -> dict[str, str]:
-        """The workload's own annotations win over its labels and the annotations of its pod template."""
+        """The workload's settings. Its own annotations override its labels and its pod template's annotations."""
         found = {**self.spec.template.metadata.annotations, **self.metadata.labels, **self.metadata.annotations}
         return settings_among(found, _RESERVED)
 
@@ -58,7 +58,7 @@ _WORKLOADS = {kind: Resource(kind, each.api, each.plural, _Annotated) for kind, 
 
 
 def discover(environment: Mapping[str, str], options: Mapping[str, str]) -> Discovery:
-    """Entries omit `replicas` and `version`, so loading them changes nothing."""
+    """List workloads as registry entries without `replicas` or `version`, so loading them changes nothing."""
     if "endpoint" in options:
         raise Misconfigured("--endpoint does not apply to Kubernetes", hint="use --context")
     given = options.get("namespace") or environment.get("FLEET_ACTUATOR_K8S_NAMESPACE", "")
@@ -76,7 +76,7 @@ def discover(environment: Mapping[str, str], options: Mapping[str, str]) -> Disc
 
 
 def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
-    """Without `namespaces`, it lists all but those of the system."""
+    """List the workloads in the namespaces, or else in all namespaces but those of the system."""
     context, scopes = api.context(), namespaces or [""]
     needs_settings, selector = selector == ANNOTATED, "" if selector in (ALL, ANNOTATED) else selector
     modes = {
@@ -104,7 +104,7 @@ def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
             name += f".{kind.lower()}"
         if name_problem(name) and not name_problem(found.name):  # too long with its namespace
             name = f"{name[:54]}-{digest(label)[-8:]}"
-        if reason := _skipped(workload, namespaces) or name_problem(name):
+        if reason := _skip_reason(workload, namespaces) or name_problem(name):
             notes.append(f"skipped {label}: {reason}")
             continue
         block = {"cluster": context.cluster_name, "context": context.name, "namespace": found.namespace}
@@ -143,7 +143,7 @@ def _discover(api: Api, namespaces: Sequence[str], selector: str) -> Discovery:
     )
 
 
-def _skipped(workload: Workload, namespaces: Sequence[str]) -> str:
+def _skip_reason(workload: Workload, namespaces: Sequence[str]) -> str:
     found = workload.metadata
     if not namespaces and found.namespace.startswith("kube-"):
         return "system namespace; select it with --namespace"

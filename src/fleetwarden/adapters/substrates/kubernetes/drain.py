@@ -18,12 +18,15 @@ SKEW_MAX_S = 5
 
 
 def assess(reader: Reader, spec: KubernetesSpec, workload: Workload, remaining: int, now: Micros) -> DrainEvidence:
-    """A reduction that removes no ready pod violates no budget and needs no stable window."""
+    """Build the built-in drain evidence for a scale-down to `remaining` replicas.
+
+    A scale-down that removes no ready pod violates no budget and needs no stable window.
+    """
     ready = [pod for pod in reader.pods(spec, workload) if pod.ready]
-    kept = _kept(spec, workload, ready, remaining)
+    kept = _remaining_ready_pods(spec, workload, ready, remaining)
     disruptive = len(kept) < len(ready)
     violated = list(violations(reader, spec, workload, remaining, len(kept))) if disruptive else []
-    unstable = _instability(spec, workload, kept, remaining, now) if disruptive and remaining else ""
+    unstable = _why_unstable(spec, workload, kept, remaining, now) if disruptive and remaining else ""
     quorum_safe = None if spec.quorum is None else len(kept) >= spec.quorum
     minority = f"{len(kept)} ready pods would remain and kubernetes.quorum is {spec.quorum}; keep more, or lower it"
     return DrainEvidence(
@@ -42,15 +45,18 @@ def _ready_since(pod: Pod) -> Micros:
     return micros(pod.condition("Ready").last_transition_time)
 
 
-def _kept(spec: KubernetesSpec, workload: Workload, ready: Sequence[Pod], remaining: int) -> list[Pod]:
-    """The ready pods that remain.  A StatefulSet removes its highest ordinals, a Deployment unready pods first."""
+def _remaining_ready_pods(spec: KubernetesSpec, workload: Workload, ready: Sequence[Pod], remaining: int) -> list[Pod]:
+    """Return the ready pods that remain after a scale-down.
+
+    A StatefulSet removes its highest ordinals, and a Deployment removes unready pods first.
+    """
     if spec.workload_kind == STATEFUL_SET:
         end = workload.spec.ordinals.start + remaining
         return [pod for pod in ready if pod.ordinal < end]
     return sorted(ready, key=_ready_since)[:remaining]
 
 
-def _instability(spec: KubernetesSpec, workload: Workload, kept: Sequence[Pod], remaining: int, now: Micros) -> str:
+def _why_unstable(spec: KubernetesSpec, workload: Workload, kept: Sequence[Pod], remaining: int, now: Micros) -> str:
     if workload.rolling_out:
         return "a rollout is in progress; wait for it to finish, or roll it back"
     stable = sum(max(0, now - _ready_since(pod)) >= spec.stable_s * SECOND for pod in kept)
@@ -63,7 +69,7 @@ def _instability(spec: KubernetesSpec, workload: Workload, kept: Sequence[Pod], 
 
 
 def violations(reader: Reader, spec: KubernetesSpec, workload: Workload, remaining: int, ready: int) -> Iterator[str]:
-    """The budgets that would not hold with `ready` of the workload's `remaining` pods."""
+    """Yield a message for each disruption budget that `ready` of `remaining` pods would violate."""
     for budget in reader.find(BUDGETS, spec.namespace):
         selector = budget.spec.selector
         if selector is None or not selector.matches(workload.spec.template.metadata.labels):

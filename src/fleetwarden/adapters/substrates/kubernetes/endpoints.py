@@ -28,7 +28,10 @@ HOST_NAME_MAX = 63
 
 
 def endpoints(clusters: Clusters, services: Sequence[Service]) -> Mapping[str, Sequence[ReplicaEndpoint] | FleetError]:
-    """A pod that has lost its readiness counts too, since overload can cause that."""
+    """Return the metrics endpoints of each service's ready pods, or the error that prevents that.
+
+    A pod that has lost its readiness counts too, since overload can cause that.
+    """
     groups: dict[CachedReader, list[Service]] = defaultdict(list)
     for service in services:
         groups[clusters.cached(spec_of(service))].append(service)
@@ -43,18 +46,20 @@ def endpoints(clusters: Clusters, services: Sequence[Service]) -> Mapping[str, S
             except FleetError as error:
                 found[service.name] = error
             else:
-                found[service.name] = [_endpoint(cache.api, pod, is_inside=spec.cluster == IN_CLUSTER) for pod in pods]
+                found[service.name] = [
+                    _pod_endpoint(cache.api, pod, is_inside=spec.cluster == IN_CLUSTER) for pod in pods
+                ]
     return found
 
 
-def _endpoint(api: Api, pod: Pod, *, is_inside: bool) -> ReplicaEndpoint:
+def _pod_endpoint(api: Api, pod: Pod, *, is_inside: bool) -> ReplicaEndpoint:
     path = pod.metadata.annotations.metrics_path
     is_direct = is_inside and bool(pod.status.pod_ip)
-    get = partial(metrics_pages.get_page, pod.status.pod_ip) if is_direct else partial(_through_proxy, api, pod)
+    get = partial(metrics_pages.get_page, pod.status.pod_ip) if is_direct else partial(_get_through_proxy, api, pod)
     return ReplicaEndpoint(
         id=pod.metadata.name,
         run=pod.metadata.uid,
-        ports=partial(_ports, pod),
+        ports=partial(_metrics_ports, pod),
         get=get,
         get_json=partial(get, form=metrics_pages.JSON),
         has_process=lambda host, _pid: host == pod.metadata.name[:HOST_NAME_MAX].rstrip("-."),
@@ -62,8 +67,11 @@ def _endpoint(api: Api, pod: Pod, *, is_inside: bool) -> ReplicaEndpoint:
     )
 
 
-def _ports(pod: Pod) -> Sequence[int]:
-    """The port of Prometheus's annotation, or else the declared ones, beginning with any that is named for metrics."""
+def _metrics_ports(pod: Pod) -> Sequence[int]:
+    """Return the ports to try: that of Prometheus's annotation, or else the declared ports.
+
+    Any port that is named for metrics comes first.
+    """
     declared = [port for each in pod.spec.containers for port in each.ports if port.protocol == "TCP"]
     annotated = pod.metadata.annotations.metrics_port
     if annotated.isdecimal() and 0 < int(annotated) < 2**16 and not pod.spec.host_network:
@@ -73,7 +81,9 @@ def _ports(pod: Pod) -> Sequence[int]:
     return numbers or (() if pod.spec.host_network else metrics_pages.USUAL_PORTS)  # a node has other programs' ports
 
 
-def _through_proxy(api: Api, pod: Pod, port: int, path: str, form: metrics_pages.Form = metrics_pages.METRICS) -> bytes:
+def _get_through_proxy(
+    api: Api, pod: Pod, port: int, path: str, form: metrics_pages.Form = metrics_pages.METRICS
+) -> bytes:
     url = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}:{port}/proxy{path}"
     options = {"headers": form.headers, "timeout": metrics_pages.TIMEOUT_S}
     with closing(api.request("GET", url, stream=True, **options)) as response:

@@ -24,7 +24,10 @@ def emit(api: Api, spec: KubernetesSpec, workload: Workload, request: ActionRequ
 
 
 def record(api: Api, spec: KubernetesSpec, workload: Workload, found: WorkloadEvent) -> None:
-    """Best effort: an older role may not create Events."""
+    """Create a Kubernetes Event on the workload.
+
+    A failure is only logged, because an older role may not create Events.
+    """
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     involved = {"apiVersion": "apps/v1", "kind": spec.workload_kind, "namespace": spec.namespace, "name": spec.name}
     event = {

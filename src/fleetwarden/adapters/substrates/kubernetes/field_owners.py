@@ -13,7 +13,10 @@ Fields = dict[str, Any]
 
 
 def return_template(api: Api, spec: KubernetesSpec, generation: int) -> str:
-    """Returns the manager that has the fields now, or "". Only `managedFields` is written. Raises FleetError."""
+    """Give the plane's pod template fields back to the field manager that applies the workload.
+
+    Returns that manager, or "" if nothing was moved. Only `managedFields` is written. Raises FleetError.
+    """
     resource = WORKLOADS[spec.workload_kind]
     metadata = api.request("GET", resource.path(spec.namespace, spec.name)).json()["metadata"]
     entries = [each for each in metadata.get("managedFields") or () if _template(each)]

@@ -59,10 +59,10 @@ _CONTROLLER_REVISIONS = Resource("ControllerRevision", "/apis/apps/v1", "control
 def template_patch(
     api: Api, spec: KubernetesSpec, workload: Workload, digest: str, image_patch: Mapping[str, Any]
 ) -> Mapping[str, Any]:
-    """The patch of the pod template that gives it this digest: `image_patch` if that is enough.
+    """Return the patch that gives the pod template this digest: `image_patch` if that is enough.
 
-    The server renders each candidate in a dry run, because it stores the same template in several forms. Raises
-    Refused if the template is no longer kept or may not be read.
+    The server renders each candidate in a dry run, because it stores the same template in several forms. Raises Refused
+    if the template is no longer kept or may not be read.
     """
 
     def restores(template: Mapping[str, Any]) -> bool:
@@ -86,7 +86,10 @@ def kept_template(
     digest: str,
     may_match: Callable[[Mapping[str, Any]], bool] = bool,
 ) -> Mapping[str, Any]:
-    """The patch that replaces the whole pod template by the kept one with this digest. Raises like `template_patch`."""
+    """Return the patch that replaces the whole pod template with the earlier template of this digest.
+
+    Raises like `template_patch`.
+    """
     for template in filter(may_match, _templates(api, spec, workload)):
         template["metadata"].get("labels", {}).pop("pod-template-hash", None)
         if _rendered_digest(api, spec, whole := {**template, "$patch": "replace"}) == digest:
@@ -104,12 +107,17 @@ def kept_settings(
     api: Api, spec: KubernetesSpec, workload: Workload, revisions: Collection[Revision]
 ) -> dict[Revision, RevisionSettings]:
     """The fields of the pod templates of these revisions, as far as Kubernetes keeps them. Raises FleetError."""
-    found = _kept(api, spec, workload, {each.version for each in revisions})
+    found = _kept_settings_by_digest(api, spec, workload, {each.version for each in revisions})
     return {each: found[each.definition] for each in revisions if each.definition in found}
 
 
-def _kept(api: Api, spec: KubernetesSpec, workload: Workload, versions: Collection[str]) -> dict[str, RevisionSettings]:
-    """The fields of the kept templates by digest: of those with one of these images, or of all if one is ""."""
+def _kept_settings_by_digest(
+    api: Api, spec: KubernetesSpec, workload: Workload, versions: Collection[str]
+) -> dict[str, RevisionSettings]:
+    """Return the fields of the pod templates that Kubernetes keeps, by digest.
+
+    Only templates with an image in `versions` are included, unless `versions` contains "".
+    """
     found = {}
     for template in _templates(api, spec, workload):
         if "" not in versions and not any(each["image"] in versions for each in template["spec"]["containers"]):
@@ -120,22 +128,25 @@ def _kept(api: Api, spec: KubernetesSpec, workload: Workload, versions: Collecti
         if spec.workload_kind == STATEFUL_SET:  # a ControllerRevision has the fields in another order
             digest = _rendered_digest(api, spec, {**template, "$patch": "replace"})
         else:
-            digest = msgspec.json.decode(_as_the_server_writes(template), type=Template).digest
+            digest = msgspec.json.decode(_encode_like_server(template), type=Template).digest
         found[digest] = flattened({**template["metadata"], **template["spec"]})
     return found
 
 
-def _as_the_server_writes(template: Mapping[str, Any]) -> bytes:
-    """A digest covers the server's own bytes, and Go escapes more characters in JSON than it has to."""
+def _encode_like_server(template: Mapping[str, Any]) -> bytes:
+    """Encode a template as the API server does, because a digest covers the server's own bytes.
+
+    Go escapes more characters in JSON than it has to.
+    """
     return msgspec.json.encode(template).decode().translate(_ESCAPED_BY_GO).encode()
 
 
 def restore_points(api: Api, spec: KubernetesSpec, workload: Workload) -> tuple[RestorePoint, ...] | None:
-    """The kept revisions, if one differs from the current template only by a restart. Raises FleetError.
+    """Return the earlier revisions, if any differs from the current template only by a restart.
 
-    Returns None while Kubernetes has not recorded the current template.
+    Returns None while Kubernetes has not recorded the current template. Raises FleetError.
     """
-    kept, template = _kept(api, spec, workload, ("",)), workload.spec.template
+    kept, template = _kept_settings_by_digest(api, spec, workload, ("",)), workload.spec.template
     if (current := kept.pop(template.digest, None)) is None:
         return None
     container = workload.container(spec.container)
@@ -144,12 +155,12 @@ def restore_points(api: Api, spec: KubernetesSpec, workload: Workload) -> tuple[
         is_futile = {**settings, _RESTART: ""} == {**current, _RESTART: ""}
         revision = Revision(version=str(settings.get(("containers", container, "image"), "")), definition=digest)
         points.append(
-            RestorePoint(revision=revision, obstacle=_outside_cause(current) * is_futile, is_futile=is_futile)
+            RestorePoint(revision=revision, obstacle=_outside_cause_message(current) * is_futile, is_futile=is_futile)
         )
     return tuple(points) if any(each.is_futile for each in points) else ()
 
 
-def _outside_cause(settings: RevisionSettings) -> str:
+def _outside_cause_message(settings: RevisionSettings) -> str:
     named = (
         f"the {_CONFIGURATION[path[-2:]]} {name}" for path, name in settings.items() if path[-2:] in _CONFIGURATION
     )
@@ -168,7 +179,10 @@ def _with_image(template: Mapping[str, Any], name: str, image: str) -> Mapping[s
 
 
 def unrestored(before: Workload, after: Workload) -> str:
-    """A warning if a rollback has reverted an annotation that stands for a change outside the template, or ""."""
+    """Return a warning if a rollback left a changed ConfigMap or Secret unrestored, or "".
+
+    The sign is a reverted annotation that stands for a change outside the template.
+    """
     old, new = (each.spec.template.metadata.annotations for each in (before, after))
     marks = sorted({name for name, _ in old.items() ^ new.items() if _CONFIGURATION_MARK.search(name)})
     if not marks:

@@ -51,11 +51,14 @@ class Informer[T: Object]:
         self._stopped = Event()
         self.error: FleetError | None = Retryable(f"still listing {resource.plural}")
         self.attempted = Event()  # the first list and watch have succeeded or failed
-        self.thread = Thread(target=self._run, name=f"kubernetes-{resource.plural}", daemon=True)
+        self.thread = Thread(target=self._list_and_watch, name=f"kubernetes-{resource.plural}", daemon=True)
         self.thread.start()
 
     def find(self, namespace: str, index: tuple[str, str] | None = None) -> list[T]:
-        """The objects of a namespace, or those with this index.  Raises the error that interrupted the watch."""
+        """Return the cached objects of a namespace, limited to `index` if given.
+
+        Raises the error that interrupted the watch.
+        """
         with self._lock:
             if (error := self.error) is not None:
                 raise copy.copy(error)  # raising one instance again would grow its traceback
@@ -69,11 +72,11 @@ class Informer[T: Object]:
             with suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
 
-    def _run(self) -> None:
+    def _list_and_watch(self) -> None:
         backoff_s = BACKOFF_S
         while not self._stopped.is_set():
             try:
-                version = self._list()
+                version = self._reload_cache()
                 if not version:
                     self._report(None)
                     self._stopped.wait(NOT_INSTALLED_S)
@@ -92,7 +95,7 @@ class Informer[T: Object]:
         self.error = error
         self.attempted.set()
 
-    def _list(self) -> str:
+    def _reload_cache(self) -> str:
         items, version = self._api.list(self._resource, self._namespace)
         with self._lock:
             self._objects, self._index = {}, {}
@@ -107,25 +110,25 @@ class Informer[T: Object]:
         path, began = self._resource.path(self._namespace), time.monotonic()
         timeout = httpx2.Timeout(READ_TIMEOUT_S, read=SILENCE_S)
         with closing(self._api.request("GET", path, params=params, stream=True, timeout=timeout)) as response:
-            self._socket = _kept_alive(response.extensions["network_stream"].get_extra_info("socket"))
+            self._socket = _enable_keep_alive(response.extensions["network_stream"].get_extra_info("socket"))
             self._report(None)
             pending = b""
             try:
                 for chunk in () if self._stopped.is_set() else response.iter_bytes():
                     *lines, pending = (pending + chunk).split(b"\n")
                     for line in lines:
-                        version = self._apply(decode(line, _WatchEvent))
+                        version = self._apply_event(decode(line, _WatchEvent))
             except httpx2.TransportError:  # proxies cut idle connections; if the server is gone, the list fails
                 if time.monotonic() - began < SHORTEST_S or self._stopped.is_set():
                     raise
-                return self._list()
+                return self._reload_cache()
             finally:
                 self._socket = None
         if pending or time.monotonic() - began < SHORTEST_S:
             raise ConnectionError("the stream ended early")
         return version
 
-    def _apply(self, event: _WatchEvent) -> str:
+    def _apply_event(self, event: _WatchEvent) -> str:
         if event.type == "ERROR":  # 410 Gone arrives this way, under HTTP 200
             status = decode(event.object, dict)
             raise ConnectionError(f"{status.get('code')} {status.get('message')}")
@@ -153,7 +156,7 @@ class Informer[T: Object]:
         return old
 
 
-def _kept_alive(connection: socket.socket) -> socket.socket:
+def _enable_keep_alive(connection: socket.socket) -> socket.socket:
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in _KEEP_ALIVE.items():
         if hasattr(socket, name):

@@ -56,9 +56,9 @@ class Context:
         try:
             if "as" in self.user:
                 raise ValueError("impersonation is not supported")
-            issued = self._exec(environment) if self.user.get("exec") else {}
+            issued = self._run_credential_plugin(environment) if self.user.get("exec") else {}
             if token_file := self.user.get("tokenFile"):
-                issued["token"] = self._token_in(Path(token_file))
+                issued["token"] = self._read_token_file(Path(token_file))
             fields = {**self.user, "token": self.user.get("token") or None, **issued, "exec": None, "tokenFile": None}
             user = msgspec.convert(fields, User)
             if user.token is not None and not _TOKEN.fullmatch(user.token):
@@ -83,14 +83,14 @@ class Context:
         except (ConfigError, OSError, ValueError, LookupError, TypeError, httpx2.InvalidURL) as error:
             raise _invalid(f"cannot use context {self.name!r}: {error}") from error
 
-    def _token_in(self, file: Path) -> str:
+    def _read_token_file(self, file: Path) -> str:
         try:
             return read_token(file)
         except ValueError as error:  # also while the file is being replaced
             message = f"the token of context {self.name!r} is empty or malformed: {error}"
             raise Retryable(message, hint="renew the credentials") from error
 
-    def _exec(self, environment: Mapping[str, str]) -> dict[str, str]:
+    def _run_credential_plugin(self, environment: Mapping[str, str]) -> dict[str, str]:
         plugin = self.user["exec"]
         spec = {"interactive": False, **({"cluster": self.cluster} if plugin.get("provideClusterInfo") else {})}
         info = {"apiVersion": plugin["apiVersion"], "kind": "ExecCredential", "spec": spec}
@@ -129,11 +129,11 @@ class Kubeconfig:
         self._environment = environment
         names = environment.get("KUBECONFIG") or f"{environment.get('HOME', '~')}/.kube/config"
         self._paths = [Path(name).expanduser().absolute() for name in names.split(os.pathsep) if name]
-        self._cached: tuple[dict[Path, bytes], dict[str, Any]] = ({}, _merge({}))
+        self._cached: tuple[dict[Path, bytes], dict[str, Any]] = ({}, _merge_kubeconfigs({}))
 
     def context(self, name: str) -> Context:
         """Resolve a context from the files as they are now; "" is the current context.  Raises Refused."""
-        config = self._read()
+        config = self._read_merged_files()
         host = self._environment.get("KUBERNETES_SERVICE_HOST")
         name = name or config["current"] or (IN_CLUSTER if host else "")
         if name == IN_CLUSTER and host and name not in config["context"]:
@@ -154,18 +154,21 @@ class Kubeconfig:
         user = config["user"].get(user_name, {})
         return Context(name, cluster_name, str(entry.get("namespace") or ""), config["cluster"][cluster_name], user)
 
-    def _read(self) -> dict[str, Any]:
+    def _read_merged_files(self) -> dict[str, Any]:
         try:
             contents = {path: path.read_bytes() for path in self._paths if path.exists()}
         except OSError as error:
             raise _invalid(f"cannot read {error.filename}: {error.strerror}") from error
         if contents != self._cached[0]:
-            self._cached = contents, _merge(contents)
+            self._cached = contents, _merge_kubeconfigs(contents)
         return self._cached[1]
 
 
 def _bypasses_proxy(host: str, environment: Mapping[str, str]) -> bool:
-    """Unlike the HTTP client, kubectl never proxies loopback, and accepts networks in NO_PROXY."""
+    """Whether kubectl would bypass the proxy for this host.
+
+    Unlike the HTTP client, kubectl never proxies loopback, and accepts networks in NO_PROXY.
+    """
     try:
         address = ip_address(host)
     except ValueError:
@@ -177,7 +180,7 @@ def _bypasses_proxy(host: str, environment: Mapping[str, str]) -> bool:
     return address.is_loopback
 
 
-def _merge(contents: Mapping[Path, bytes]) -> dict[str, Any]:
+def _merge_kubeconfigs(contents: Mapping[Path, bytes]) -> dict[str, Any]:
     merged: dict[str, Any] = {"current": "", "context": {}, "cluster": {}, "user": {}}
     for path, content in contents.items():
         try:

@@ -34,13 +34,16 @@ class PodLogs:
     def capture(
         self, service: Service, only: frozenset[str] | None, *, lines_max: int, bytes_max: int
     ) -> Sequence[InstanceEvidence]:
-        return [each.evidence(lines_max, bytes_max) for each in self._pods(service, only)[:PODS_MAX]]
+        return [each.evidence(lines_max, bytes_max) for each in self._pod_logs_unready_first(service, only)[:PODS_MAX]]
 
     def read_logs(self, service: Service, query: LogQuery) -> Iterator[RawLog]:
         """See `LogReader`."""
-        return (each.raw(query) for each in self._pods(service, frozenset({query.replica}) if query.replica else None))
+        return (
+            each.raw(query)
+            for each in self._pod_logs_unready_first(service, frozenset({query.replica}) if query.replica else None)
+        )
 
-    def _pods(self, service: Service, only: frozenset[str] | None) -> list[_PodLog]:
+    def _pod_logs_unready_first(self, service: Service, only: frozenset[str] | None) -> list[_PodLog]:
         spec = spec_of(service)
         reader = self._clusters.direct(spec)
         workload = reader.workload(spec)
@@ -75,6 +78,7 @@ class _PodLog:
         )
 
     def evidence(self, lines_max: int, bytes_max: int) -> InstanceEvidence:
+        """Return the pod's redacted log tail and warning events."""
         params = self._params | {"tailLines": lines_max + 1, "limitBytes": READ_BYTES_MAX}
         try:
             output = self._api.request("GET", self._path, params=params, timeout=2).content
@@ -94,6 +98,7 @@ class _PodLog:
         )
 
     def raw(self, query: LogQuery) -> RawLog:
+        """Read the pod's log lines, with timestamps and not yet redacted."""
         params = self._params | {"tailLines": query.lines_max + 1, "timestamps": True}
         if query.since is not None:
             params["sinceTime"] = rfc3339(query.since)

@@ -95,7 +95,10 @@ class Object(Fields):
 
     @property
     def index(self) -> tuple[str, str]:
-        """The kind and name that a cache files it under; by default all of a namespace are filed together."""
+        """The kind and name under which a cache indexes this object.
+
+        By default, all objects of a namespace share one index.
+        """
         return "", ""
 
 
@@ -158,7 +161,7 @@ class _Mount(Fields):
 
 
 class _Volume(Fields):
-    """Only the kinds that hold no lasting data are decoded."""
+    """A volume of a pod. Only the volume types without persistent data are decoded."""
 
     name: str
     config_map: Fields | None = None
@@ -231,7 +234,7 @@ class _NodeTerm(Fields):
     match_fields: tuple[_Requirement, ...] = ()
 
     def matches(self, node: Node) -> bool:
-        """Numeric comparisons are taken to hold."""
+        """Whether the node satisfies this selector term. Numeric comparisons are assumed to match."""
         by_label = (each for each in self.match_expressions if each.operator not in ("Gt", "Lt"))
         named = all(each.matches({"metadata.name": node.metadata.name}) for each in self.match_fields)
         return named and all(each.matches(node.metadata.labels) for each in by_label)
@@ -303,7 +306,7 @@ class Template(Fields):
         self.spec = msgspec.Raw()  # it is a view that would keep the whole response in memory
 
     def image_patch(self, container: str, image: str) -> dict[str, Any]:
-        """The patch that gives this image to a container, and to all others that have its reference."""
+        """Return the patch that sets the image of a container and of all others that share its image."""
         lists = {"initContainers": self.init_images, "containers": self.images}
         changed = {
             key: [
@@ -421,7 +424,10 @@ class Workload(Object):
 
     @property
     def rolling_out(self) -> bool:
-        """Until `observedGeneration` catches up, the status describes the previous spec."""
+        """Whether a rollout is in progress.
+
+        Also true until `observedGeneration` catches up, because until then the status describes the previous spec.
+        """
         status = self.status
         unfinished = (
             status.updated_replicas < status.replicas
@@ -431,7 +437,7 @@ class Workload(Object):
         return status.observed_generation < self.metadata.generation or (unfinished and not self.rollout_blocker)
 
     def container(self, declared: str) -> str:
-        """The container whose image is the version; "" if that is ambiguous."""
+        """Return the name of the container whose image is the service's version, or "" if ambiguous."""
         images = self.spec.template.images
         default = self.spec.template.metadata.annotations.get("kubectl.kubernetes.io/default-container", "")
         return declared or (next(iter(images)) if len(images) == 1 else default if default in images else "")
@@ -476,7 +482,7 @@ class Pod(Object):
 
     @property
     def index(self) -> tuple[str, str]:
-        """Its workload.  A Deployment names its ReplicaSets NAME-TEMPLATE_HASH."""
+        """The kind and name of the pod's workload. A Deployment names its ReplicaSets NAME-TEMPLATE_HASH."""
         for owner in self.metadata.owner_references:
             if owner.kind == STATEFUL_SET:
                 return STATEFUL_SET, owner.name
@@ -486,7 +492,7 @@ class Pod(Object):
 
     @property
     def active(self) -> bool:
-        """Terminating and evicted pods are not replicas."""
+        """Whether the pod counts as a replica: it is not terminating, evicted or finished."""
         return self.metadata.deletion_timestamp is None and self.status.phase not in ("Succeeded", "Failed")
 
     @property
@@ -499,7 +505,7 @@ class Pod(Object):
 
     @property
     def running_since(self) -> Micros | None:
-        """When its last container started, or None unless all run and have passed their startup probes."""
+        """When the pod's last container started; None unless all run and have passed their startup probes."""
         runs = [None if found.started is False else found.state.running for found in self.status.container_statuses]
         return max(micros(run.started_at) for run in runs if run) if runs and all(runs) else None
 
@@ -527,7 +533,7 @@ class Pod(Object):
 
     @property
     def ordinal(self) -> int:
-        """Of a StatefulSet's pod."""
+        """The number at the end of a StatefulSet pod's name."""
         return int(self.metadata.name.rpartition("-")[2])
 
     def condition(self, name: str) -> Condition:
@@ -590,7 +596,7 @@ class Resource[T]:
     optional: bool = False  # a custom resource: 404 means that there are no such objects
 
     def path(self, namespace: str, name: str = "") -> str:
-        """An empty namespace addresses all namespaces."""
+        """Return the API path of an object or collection. An empty namespace addresses all namespaces."""
         return "/".join(filter(None, (self.api, namespace and f"namespaces/{namespace}", self.plural, name)))
 
 

@@ -83,7 +83,7 @@ class KubernetesFleetObserver:
             names = ", ".join(workload.spec.template.images)
             raise Refused(f"{spec} has several containers", hint=f"set kubernetes.container to one of {names}")
         pods = reader.pods(spec, workload)
-        cordoned = {pod.spec.node_name for pod in pods if pod.lost_readiness and self._cordoned(cache, pod)}
+        cordoned = {pod.spec.node_name for pod in pods if pod.lost_readiness and self._is_node_cordoned(cache, pod)}
         observed = observation(service, workload, pods, at, cordoned)
         if service.scaling is not None:
             observed = msgspec.structs.replace(observed, stopping=len(cache.terminating(spec, workload)))
@@ -100,7 +100,10 @@ class KubernetesFleetObserver:
     def _restore_points(
         self, service: Service, cache: CachedReader, workload: Workload, *, is_needed: bool
     ) -> tuple[RestorePoint, ...]:
-        """Read them once for each template, and only after a restart by kubectl or the undoing of one."""
+        """Return the workload's restore points, cached for each pod template.
+
+        They are read only after a restart by kubectl, or after such a restart was undone.
+        """
         template = workload.spec.template
         digest, points = self._points.get(service.name, ("", ()))
         if digest == template.digest:
@@ -117,7 +120,7 @@ class KubernetesFleetObserver:
             self._points[service.name] = template.digest, found
         return found or ()
 
-    def _cordoned(self, cache: CachedReader, pod: Pod) -> bool:
+    def _is_node_cordoned(self, cache: CachedReader, pod: Pod) -> bool:
         key, now = (cache, pod.spec.node_name), time.monotonic()
         read_at, cordoned = self._nodes.get(key, (-math.inf, False))
         if now - read_at > NODE_READ_S:
@@ -127,7 +130,7 @@ class KubernetesFleetObserver:
         return cordoned
 
     def _failing_since(self, observed: ObservedService, protected: Collection[str]) -> Micros | None:
-        """Since when the pod that is next to be repaired, or else the first failed one, has been down."""
+        """Return since when the next pod to repair, or else the first failed pod, has been down."""
         down = sorted(
             (pod for pod in observed.instances if pod.status is InstanceStatus.DOWN), key=lambda pod: pod.incurable
         )

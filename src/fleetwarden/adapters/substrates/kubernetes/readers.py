@@ -49,7 +49,7 @@ class Reader:
             return None
 
     def workload(self, spec: KubernetesSpec) -> Workload:
-        """The workload, provided that it matches the declaration."""
+        """Read the workload. Raises NotFound if it is absent, or Refused if it does not match `spec`."""
         workload = self._get(spec)
         if workload is None or workload.metadata.deletion_timestamp is not None:
             raise NotFound(
@@ -68,7 +68,7 @@ class Reader:
         return workload
 
     def pods(self, spec: KubernetesSpec, workload: Workload) -> list[Pod]:
-        """Its active pods, oldest first."""
+        """Return the workload's active pods, oldest first."""
         pods = self.find(PODS, spec.namespace, (spec.workload_kind, spec.name), workload.spec.selector)
         return sorted((pod for pod in pods if pod.active), key=_age)
 
@@ -77,7 +77,10 @@ class Reader:
         return [pod for pod in pods if pod.metadata.deletion_timestamp is not None]
 
     def scalers(self, spec: KubernetesSpec) -> dict[str, str]:
-        """The autoscalers that target it, by controller mode.  KEDA's own HPA is covered by its ScaledObject."""
+        """Return the autoscalers that target the workload, by controller mode.
+
+        KEDA's own HPA is covered by its ScaledObject.
+        """
         found: dict[str, str] = {}
         for mode, resource in SCALERS.items():
             for scaler in self.find(resource, spec.namespace, (spec.workload_kind, spec.name)):
@@ -112,10 +115,10 @@ class CachedReader(Reader):
             (resource, namespace) for (namespace, _), workloads in wanted.items() for resource in (workloads, *_RELATED)
         }
         if len({namespace for namespace, _ in wanted}) > NAMESPACES_MAX:
-            self._start({(resource, "") for resource, _ in needed}, deadline)
-        self._start(needed, deadline)
+            self._start_informers({(resource, "") for resource, _ in needed}, deadline)
+        self._start_informers(needed, deadline)
 
-    def _start(self, needed: Collection[tuple[Resource[Any], str]], deadline: float) -> None:
+    def _start_informers(self, needed: Collection[tuple[Resource[Any], str]], deadline: float) -> None:
         informers = []
         with self._lock:
             for resource, namespace in needed:

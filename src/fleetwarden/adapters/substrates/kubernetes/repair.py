@@ -20,7 +20,7 @@ FAILOVER: Micros = 60 * SECOND
 
 
 def why_not_evict(spec: KubernetesSpec, workload: Workload, pod: Pod, pods: Sequence[Pod]) -> str:
-    """Why evicting this pod, which has lost readiness, would do harm, or ""."""
+    """Return why evicting this pod, which has lost readiness, would do harm, or ""."""
     if spec.workload_kind != STATEFUL_SET:
         return ""
     if pod.revision != workload.status.update_revision:
@@ -110,7 +110,7 @@ def check_budgets(reader: Reader, pod: Pod) -> None:
 
 
 def is_cordoned(api: Api, node: str) -> bool:
-    """False if the role may not read nodes. Raises Retryable."""
+    """Whether the node is cordoned. False if the role may not read nodes. Raises Retryable."""
     try:
         return bool(api.request("GET", f"/api/v1/nodes/{node}").json().get("spec", {}).get("unschedulable"))
     except Refused:

@@ -15,14 +15,20 @@ NODES_KEPT_S = 3_600.0
 
 
 class RunningImages:
-    """Without the right to read nodes, a pod's platform is that of its node selector, or else the plane's own."""
+    """Finds the image digest that a workload's pods run, and the platforms of their nodes.
+
+    Without permission to read nodes, a pod's platform is that of its node selector, or else the plane's own.
+    """
 
     def __init__(self) -> None:
         self._nodes: dict[tuple[Api, str], str] = {}
         self._cleared_at = time.monotonic()
 
     def of(self, service: Service, workload: Workload, pods: Sequence[Pod], api: Api) -> RunningImage | None:
-        """The digest is that of the oldest ready pod. None for an unfollowed image that came from no registry."""
+        """Return the workload's running image, with the digest of its oldest ready pod.
+
+        Returns None if the service has no `follow` and the image came from no registry.
+        """
         name = workload.container(spec_of(service).container)
         own = parse_reference(workload.spec.template.images.get(name, ""))
         ready = sorted((pod for pod in pods if pod.ready), key=lambda pod: pod.running_since or 0)
@@ -34,10 +40,10 @@ class RunningImages:
         )
         if service.follow is None:
             return RunningImage(digests=digests[:1]) if digests else None
-        platforms = {self._platform(api, pod) for pod in pods if pod.spec.node_name}
+        platforms = {self._node_platform(api, pod) for pod in pods if pod.spec.node_name}
         return RunningImage(digests=digests[:1], platforms=tuple(sorted(platforms)))
 
-    def _platform(self, api: Api, pod: Pod) -> str:
+    def _node_platform(self, api: Api, pod: Pod) -> str:
         if time.monotonic() - self._cleared_at > NODES_KEPT_S:
             self._nodes, self._cleared_at = {}, time.monotonic()
         key, selector = (api, pod.spec.node_name), pod.spec.node_selector

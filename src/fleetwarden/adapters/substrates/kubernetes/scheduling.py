@@ -14,7 +14,10 @@ _CORDON = Taint(key="node.kubernetes.io/unschedulable", effect="NoSchedule")
 
 
 def check_schedulable(reader: Reader, spec: KubernetesSpec, workload: Workload) -> None:
-    """Raises Refused on evidence that no node would, or Retryable. A role that may not read nodes has no evidence."""
+    """Raise Refused if a rollout would stop a pod first and no node could run its replacement.
+
+    The check passes if the role may not read nodes. May also raise Retryable.
+    """
     pods = reader.pods(spec, workload)
     ready = [pod for pod in pods if pod.ready]
     # The pods stand in for the template, because admission adds tolerations and selectors to them.
@@ -22,8 +25,8 @@ def check_schedulable(reader: Reader, spec: KubernetesSpec, workload: Workload) 
         return
     pod = ready[-1]
     try:
-        obstacle = _obstacle(pod, reader.api.get(NODES, "", pod.spec.node_name))
-        if not obstacle or not all(_obstacle(pod, node) for node in reader.api.list(NODES, "", "")[0]):
+        obstacle = _why_node_rejects_pod(pod, reader.api.get(NODES, "", pod.spec.node_name))
+        if not obstacle or not all(_why_node_rejects_pod(pod, node) for node in reader.api.list(NODES, "", "")[0]):
             return
     except Refused:
         return
@@ -34,7 +37,7 @@ def check_schedulable(reader: Reader, spec: KubernetesSpec, workload: Workload) 
     )
 
 
-def _obstacle(pod: Pod, node: Node) -> str:
+def _why_node_rejects_pod(pod: Pod, node: Node) -> str:
     for taint in (*[_CORDON] * node.spec.unschedulable, *node.spec.taints):
         if taint.effect != "PreferNoSchedule" and not any(each.tolerates(taint) for each in pod.spec.tolerations):
             return "is cordoned" if taint.key == _CORDON.key else f"has the taint {taint.key}"

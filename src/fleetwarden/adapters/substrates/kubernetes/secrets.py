@@ -18,16 +18,17 @@ WITHHELD = withheld("set rbac.readSecrets")
 
 
 class PodSecrets:
-    """For one capture in one namespace."""
+    """Reads and caches the Secrets of pods, for one capture in one namespace."""
 
     def __init__(self, api: Api, namespace: str) -> None:
         self._api, self._namespace = api, namespace
         self._secrets: dict[str, dict[str, str]] = {}
 
     def of(self, pod: Pod) -> dict[str, str] | None:
-        """Its Secrets and secret arguments as variables. None if one cannot be read, unless its label allows output.
+        """Return the pod's Secrets and secret arguments as variables to mask.
 
-        Informers do not keep these references, so the pod is read again: by a list, which every role may request.
+        Returns None if a Secret or the pod cannot be read, unless the pod's label allows output. Informers do not keep
+        these references, so the pod is read again: by a list, which every role may request.
         """
         variables: dict[str, str] = {}
         with suppress(FleetError):
@@ -35,12 +36,12 @@ class PodSecrets:
             if found := next(iter(listed["items"]), None):
                 containers = (*found["spec"].get("initContainers", ()), *found["spec"]["containers"])
                 variables |= argument_variables(*(words for each in containers for words in _commands(each)))
-                for name in sorted(set(_references(found["spec"])))[:FILES_MAX]:
-                    variables |= self._secret(name)
+                for name in sorted(set(_referenced_secret_names(found["spec"])))[:FILES_MAX]:
+                    variables |= self._secret_variables(name)
                 return variables
         return variables if as_boolean(pod.metadata.labels.get(OUTPUT_LABEL)) else None
 
-    def _secret(self, name: str) -> dict[str, str]:
+    def _secret_variables(self, name: str) -> dict[str, str]:
         if name not in self._secrets:
             try:
                 data = self._get(f"/api/v1/namespaces/{self._namespace}/secrets/{name}").get("data") or {}
@@ -59,7 +60,10 @@ class PodSecrets:
 
 
 def _commands(container: Any) -> Iterator[list[str]]:
-    """The container's own command, and those of its probes and lifecycle hooks. A request is written as for curl."""
+    """Yield the commands of a container, its probes and its lifecycle hooks.
+
+    An HTTP request is written as a curl command.
+    """
     yield [*container.get("command", ()), *container.get("args", ())]
     probes = (container.get(name, {}) for name in ("startupProbe", "readinessProbe", "livenessProbe"))
     for handler in (*probes, *container.get("lifecycle", {}).values()):
@@ -70,14 +74,14 @@ def _commands(container: Any) -> Iterator[list[str]]:
             yield ["curl", handler["httpGet"].get("path", "/"), *headers]
 
 
-def _references(node: object) -> Iterator[str]:
-    """The Secrets of `env`, `envFrom`, and plain or projected volumes."""
+def _referenced_secret_names(node: object) -> Iterator[str]:
+    """Yield the names of the Secrets in `env`, `envFrom`, and plain or projected volumes."""
     if isinstance(node, list):
         for item in node:
-            yield from _references(item)
+            yield from _referenced_secret_names(item)
     elif isinstance(node, dict):
         for key in ("secretKeyRef", "secretRef", "secret"):
             if key in node:
                 yield from filter(None, map(node[key].get, ("name", "secretName")))
         for key in ("containers", "initContainers", "env", "envFrom", "valueFrom", "volumes", "projected", "sources"):
-            yield from _references(node.get(key))
+            yield from _referenced_secret_names(node.get(key))

@@ -40,7 +40,10 @@ class SelfTarget:
         raise Refused(f"{spec} is {role}", code="self_target", hint="change it with kubectl or Helm")
 
     def _serves_store(self, spec: KubernetesSpec, pods: Collection[str], *, beside: bool) -> bool:
-        """The plane may not read Services, so it relies on the convention that one is named after its workload."""
+        """Whether the store's host name refers to this workload or one of its pods.
+
+        The plane may not read Services, so it relies on the convention that a Service is named after its workload.
+        """
         for names, length in (({spec.name}, 1), (pods, 2)):
             if self._store[:1] and self._store[0] in names:
                 namespace = self._store[length : length + 1]

@@ -64,7 +64,10 @@ class KubernetesSpec(Record):
         return f"{self.workload_kind} {self.namespace}/{self.name}"
 
     def identity(self, version: str, observed: ObservedService | None) -> Mapping[str, JsonValue]:  # noqa: ARG002
-        """Leaves out resourceVersion, which every status update changes."""
+        """Return the fields that identify the workload and its pod template.
+
+        resourceVersion is left out, because every status update changes it.
+        """
         return {
             **{field: getattr(self, field) for field in (*_REQUIRED, "container")},
             "uid": self.uid if observed is None else observed.uid,
@@ -96,14 +99,14 @@ def read_kubernetes(findings: Findings, node: Node) -> KubernetesSpec | None:
     if missing := [field for field in _REQUIRED if field not in keys]:
         remedy = "`fleetwarden discover kubernetes` prints complete entries"
         findings.problem(node, f"kubernetes: missing {', '.join(missing)}; {remedy}")
-    values = {field: _value(findings, field, value) for field, value in keys.items()}
+    values = {field: _parse_field(findings, field, value) for field, value in keys.items()}
     values.pop("controller_mode", None)
     if "quorum" in keys and values.get("workload_kind") == DEPLOYMENT:
         findings.problem(keys["quorum"], "kubernetes quorum applies to StatefulSets only; use a PodDisruptionBudget")
     return KubernetesSpec(**values) if len(findings.problems) == before else None
 
 
-def _value(findings: Findings, field: str, node: Node) -> Any:
+def _parse_field(findings: Findings, field: str, node: Node) -> Any:
     label = f"kubernetes {field}"
     if field == "quorum":
         return whole(findings, label, node, 0, KubernetesSpec.capabilities.replicas_max)

@@ -47,9 +47,9 @@ def observation(
     service: Service, workload: Workload, pods: Sequence[Pod], at: Micros, cordoned: Collection[str] = ()
 ) -> ObservedService:
     spec, total = spec_of(service), workload.spec.replicas
-    container, stalled = workload.container(spec.container), _stalled(workload)
+    container, stalled = workload.container(spec.container), _stall_reason(workload)
     replicas = tuple(
-        _with_prognosis(replica(pod, workload, container, stalled), spec, workload, pod, pods, at, cordoned)
+        _mark_standby_or_incurable(replica(pod, workload, container, stalled), spec, workload, pod, pods, at, cordoned)
         for pod in pods
     )
     if workload.rolling_out:
@@ -60,7 +60,7 @@ def observation(
     blocked = spec.workload_kind == STATEFUL_SET and not all(pod.ready for pod in pods)
     presence, stop_key, stopped_from = _presence(service, workload)
     if total:
-        status, detail = _status(workload, replicas, stalled)
+        status, detail = _service_status(workload, replicas, stalled)
     elif presence is Presence.STOPPED_BY_OTHER:
         status, detail = ServiceStatus.DOWN, "scaled to 0 outside fleetwarden"
     else:
@@ -111,7 +111,7 @@ def _pull_error(pods: Sequence[Pod]) -> str:
     containers = (
         each for pod in pods for each in (*pod.status.init_container_statuses, *pod.status.container_statuses)
     )
-    failed = [each.state.waiting for each in containers if not each.ready and _failure(each)]
+    failed = [each.state.waiting for each in containers if not each.ready and _describe_failure(each)]
     errors = [f"{each.reason}: {each.message}" for each in failed if each is not None and each.reason in _NOT_PULLED]
     if not errors or len(errors) < len(failed) or any(pod.lost_readiness for pod in pods):
         return ""
@@ -119,7 +119,10 @@ def _pull_error(pods: Sequence[Pod]) -> str:
 
 
 def _latest_revision(workload: Workload, pods: Sequence[Pod]) -> str:
-    """That of the pods which have the current template, or "". A Deployment reports only how many they are."""
+    """Return the revision of the pods that have the current template, or "".
+
+    A Deployment reports only the number of such pods.
+    """
     status, counts = workload.status, Counter(pod.revision for pod in reversed(pods))
     if status.observed_generation < workload.metadata.generation:
         return ""
@@ -132,7 +135,7 @@ def _others(managers: Sequence[str]) -> str:
     return ", ".join(name for name in managers if name != FIELD_MANAGER)[:100]
 
 
-def _with_prognosis(
+def _mark_standby_or_incurable(
     found: ObservedInstance,
     spec: KubernetesSpec,
     workload: Workload,
@@ -167,14 +170,19 @@ def _presence(service: Service, workload: Workload) -> tuple[Presence, str, int]
     return Presence.STARTED if idle else Presence.STOPPED_BY_OTHER, "", 0
 
 
-def _stalled(workload: Workload) -> str:
-    """Why the controller has given up.  `Available` says nothing here: the old pods keep it true."""
+def _stall_reason(workload: Workload) -> str:
+    """Return why the controller has given up the rollout, or "".
+
+    The `Available` condition is of no use here: the old pods keep it true.
+    """
     current = workload.status.observed_generation >= workload.metadata.generation
     expired = any(condition.reason == "ProgressDeadlineExceeded" for condition in workload.status.conditions)
     return "ProgressDeadlineExceeded" if current and expired else ""
 
 
-def _status(workload: Workload, replicas: Sequence[ObservedInstance], stalled: str) -> tuple[ServiceStatus, str]:
+def _service_status(
+    workload: Workload, replicas: Sequence[ObservedInstance], stalled: str
+) -> tuple[ServiceStatus, str]:
     total = workload.spec.replicas
     status, detail = ServiceStatus.DEGRADED, ""
     if replicas:
@@ -193,6 +201,7 @@ def _status(workload: Workload, replicas: Sequence[ObservedInstance], stalled: s
 
 
 def replica(pod: Pod, workload: Workload, container: str, stalled: str = "") -> ObservedInstance:
+    """Return the observation of one pod as a replica."""
     status, detail = pod_status(pod)
     if stalled and status is InstanceStatus.STARTING:
         status, detail = InstanceStatus.DOWN, detail or f"not ready in a stalled rollout ({stalled})"
@@ -232,37 +241,41 @@ def _starting_since(pod: Pod) -> Micros | None:
     if pod.ready or pod.lost_readiness:
         return None
     awaited = [each for each in (*pod.status.init_container_statuses, *pod.status.container_statuses) if not each.ready]
-    if any(each.state.running is None and _failure(each) for each in awaited):
+    if any(each.state.running is None and _describe_failure(each) for each in awaited):
         return None
     return max((micros(each.state.running.started_at) for each in awaited if each.state.running), default=None)
 
 
 def pod_status(pod: Pod) -> tuple[InstanceStatus, str]:
-    """A pod is down once it has failed; one that is pending or has never been ready is starting."""
+    """Return the pod's status and a detail.
+
+    A pod is down once it has failed; a pod that is pending or has never been ready is starting.
+    """
     if pod.ready:
         return InstanceStatus.UP, ""
     if pod.lost_readiness:
         return InstanceStatus.DOWN, "no longer ready"
     for container in (*pod.status.init_container_statuses, *pod.status.container_statuses):
-        if not container.ready and (failure := _failure(container)):
+        if not container.ready and (failure := _describe_failure(container)):
             return InstanceStatus.DOWN, f"{container.name}: {failure}"
     if (scheduled := pod.condition("PodScheduled")).status == "False":
         return InstanceStatus.STARTING, f"{scheduled.reason}: {scheduled.message}"[:200]
     return InstanceStatus.STARTING, ""
 
 
-def _failure(container: ContainerStatus) -> str:
+def _describe_failure(container: ContainerStatus) -> str:
     if container.state.running is not None and container.started is False:  # within its startup probe
         return ""
     waiting = container.state.waiting
     if waiting is not None and waiting.reason not in _STARTING:
-        return f"{waiting.reason} ({last_exit(container) or shorten(_message(waiting.reason, waiting.message), 300)})"
+        detail = last_exit(container) or shorten(_mask_quoted_command(waiting.reason, waiting.message), 300)
+        return f"{waiting.reason} ({detail})"
     ended = last_exit(container)
     return f"running, but not ready since a restart ({ended})" if ended and container.state.running else ended
 
 
-def _message(reason: str, message: str) -> str:
-    """The kubelet's message about a failed hook or start quotes the command and its output."""
+def _mask_quoted_command(reason: str, message: str) -> str:
+    """Mask the kubelet's message about a failed hook or start, which quotes the command and its output."""
     return harmless_words([redact(message)])[0] if reason in _QUOTES_COMMAND else message
 
 

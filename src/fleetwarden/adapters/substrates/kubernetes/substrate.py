@@ -42,7 +42,10 @@ class KubernetesSubstrate:
         self.evidence = PodLogs(self._clusters)
 
     def judge(self, record: OutboxRecord, observed: ObservedService) -> Judgement:
-        """A patch is atomic and records its key.  Without the key, only an unchanged generation proves a failure."""
+        """Decide from an observation whether an action with an unknown outcome took effect.
+
+        A patch is atomic and records its key. Without the key, only an unchanged generation proves a failure.
+        """
         request = record.request
         if request.dry_run or record.started_at is None or observed.observed_at < record.started_at:
             return recovery.judge(record, observed)
@@ -86,7 +89,7 @@ class KubernetesSubstrate:
         return PodLogs(self._clusters).read_logs(service, query)
 
     def unmanaged(self, _known: Collection[str]) -> Mapping[str, int]:
-        """The plane creates no workloads, so it leaves none behind."""
+        """Return no leftover workloads, because the plane creates none on Kubernetes."""
         return {}
 
     def close(self) -> None:
@@ -94,7 +97,7 @@ class KubernetesSubstrate:
 
 
 def _judge_eviction(record: OutboxRecord, observed: ObservedService, evidence: Mapping[str, JsonValue]) -> Judgement:
-    """An eviction names the pod's uid, so it has nothing left to do once that pod is gone."""
+    """Decide whether an eviction took effect: it names the pod's uid, so it is done once that pod is gone."""
     name, listed = record.request.params["replica"], record.request.evidence.facts.get("instances", ())
     uid = next((pod.get("identity") for pod in listed if pod.get("id") == name), None)
     if all(pod.id != name or uid not in (None, pod.identity) for pod in observed.instances):

@@ -40,10 +40,13 @@ def measure(clusters: Clusters, services: Sequence[Service]) -> dict[str, Usage]
 
 
 def _service(cache: CachedReader, spec: KubernetesSpec, metrics: Mapping[str, PodMetrics]) -> Usage:
-    """Pods count once they have been ready: a starting pod's use says nothing about load, an overloaded one's does."""
+    """Return the CPU and memory use of the workload's pods that have been ready.
+
+    A starting pod's use says nothing about load; an overloaded pod's use does.
+    """
     try:
         pods = [pod for pod in cache.pods(spec, cache.workload(spec)) if pod.ready or pod.lost_readiness]
-        replicas = tuple(_replica(pod, metrics.get(pod.metadata.name)) for pod in pods)
+        replicas = tuple(_replica_usage(pod, metrics.get(pod.metadata.name)) for pod in pods)
     except (FleetError, ValueError) as error:
         return Usage(problem=str(error))
     times = [micros(metrics[pod.metadata.name].timestamp) for pod in pods if pod.metadata.name in metrics]
@@ -52,7 +55,7 @@ def _service(cache: CachedReader, spec: KubernetesSpec, metrics: Mapping[str, Po
     return Usage(replicas=replicas, at=min(times))
 
 
-def _replica(pod: Pod, metrics: PodMetrics | None) -> ReplicaUsage:
+def _replica_usage(pod: Pod, metrics: PodMetrics | None) -> ReplicaUsage:
     sidecars = [container for container in pod.spec.init_containers if container.restart_policy == "Always"]
     containers = (*pod.spec.containers, *sidecars)
     samples = {} if metrics is None else {container.name: container.usage for container in metrics.containers}
@@ -80,7 +83,7 @@ def _covers_startup(pod: Pod, metrics: PodMetrics) -> bool:
 
 
 def _total(containers: Sequence[Mapping[str, str]], resource: str, factor: int) -> float | None:
-    """The sum over all containers, or None if one has no value."""
+    """Sum a resource over all containers, times `factor`. None if a container has no value."""
     if not all(resource in values for values in containers):
         return None
     return float(factor * sum(parse_quantity(values[resource]) for values in containers))

@@ -27,7 +27,10 @@ class _Events(Fields):
 
 
 def warnings_of(api: Api, pod: Pod) -> list[Event]:
-    """The latest, oldest first. Best effort: an older role may not list Events."""
+    """Return the pod's latest warning events, oldest first.
+
+    Returns [] on a failure, because an older role may not list Events.
+    """
     path = f"/api/v1/namespaces/{pod.metadata.namespace}/events"
     params = {"fieldSelector": f"type=Warning,involvedObject.uid={pod.metadata.uid}"}
     try:
@@ -39,10 +42,10 @@ def warnings_of(api: Api, pod: Pod) -> list[Event]:
 
 def quoted(events: Sequence[Event], variables: Mapping[str, str] | None) -> tuple[str, ...]:
     """One masked line for each event. `variables` are the pod's, or None if its secrets cannot be read."""
-    return tuple(dict.fromkeys(f"{each.reason}: {_message(each, variables)}" for each in events))
+    return tuple(dict.fromkeys(f"{each.reason}: {_masked_message(each, variables)}" for each in events))
 
 
-def _message(event: Event, variables: Mapping[str, str] | None) -> str:
+def _masked_message(event: Event, variables: Mapping[str, str] | None) -> str:
     message = next(redact_output([" ".join(event.message.split())], variables or {}))
     if event.reason in _WITHOUT_OUTPUT:
         return clipped(message, CHARACTERS_MAX)

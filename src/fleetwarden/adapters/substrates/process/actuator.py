@@ -55,7 +55,7 @@ class _Job(msgspec.Struct, frozen=True):
     revision: Revision | None  # None: each slot keeps its own
 
     def param(self, name: str, default: int) -> int:
-        """Return an integer parameter, already validated by `_refused`."""
+        """Return an integer parameter, already validated by `_find_refusal`."""
         value = self.call.request.params.get(name, default)
         assert isinstance(value, int)
         return value
@@ -110,7 +110,7 @@ class ProcessActuator:
         The reason starts with its code: unsupported_kind, not_a_process, wrong_host, bad_params, self_target or
         unknown_version.
         """
-        refused = self._refused(request, service)
+        refused = self._find_refusal(request, service)
         return None if refused is None else f"{refused.code}: {refused}"
 
     def actuate(self, call: ActuationCall) -> Outcome:
@@ -120,13 +120,13 @@ class ProcessActuator:
         no_such_replica, not_permitted (nothing was changed); partial (something was; a rollout stops where a replica
         does not come up); still_ending (unknown).
         """
-        refused = self._refused(call.request, call.service)
+        refused = self._find_refusal(call.request, call.service)
         if refused is not None:
             return Outcome(ok=False, code=refused.code, detail=str(refused))
         spec = call.service.process
         assert spec is not None
         self._in_time(call)
-        with self._alone(call.service.name):
+        with self._exclusive_call(call.service.name):
             if is_rolling(call.request):
                 return run_to_end(self.stepper, call, self._clock)
             inventory = self._supervisor.inventory(call.service.name)
@@ -134,13 +134,13 @@ class ProcessActuator:
                 call, call.service, spec, inventory, OutcomeBuilder(call.service.name), named_by(call, inventory)
             )
             try:
-                done = self._carry_out(job)
+                done = self._dispatch_by_kind(job)
             except FleetError as error:
                 job.account.fail(error)
                 done = ""
             return job.account.outcome(done)
 
-    def _refused(self, request: ActionRequest, service: Service) -> Refused | None:
+    def _find_refusal(self, request: ActionRequest, service: Service) -> Refused | None:
         if request.kind not in self.kinds:
             served = ", ".join(sorted(self.kinds))
             return Refused(f"local processes serve {served}, not {request.kind!r}", code="unsupported_kind")
@@ -186,7 +186,7 @@ class ProcessActuator:
             raise NotCalled(f"the deadline of {call.request.kind} {call.service.name} had passed before it was begun")
 
     @contextlib.contextmanager
-    def _alone(self, service: str) -> Iterator[None]:
+    def _exclusive_call(self, service: str) -> Iterator[None]:
         """Prevent overlapping calls for a service, even if the caller abandoned the earlier one."""
         with self._lock:
             if service in self._busy:
@@ -198,7 +198,7 @@ class ProcessActuator:
             with self._lock:
                 self._busy.discard(service)
 
-    def _carry_out(self, job: _Job) -> str:
+    def _dispatch_by_kind(self, job: _Job) -> str:
         match job.call.request.kind:
             case Kind.START:
                 return self._start(job)
@@ -214,9 +214,9 @@ class ProcessActuator:
         wanted = job.param("replicas", job.service.replicas)
         live = {slot.index for slot in job.inventory.counted if slot.leader is not None}
         missing = _free_slots(job, live, wanted)
-        self._fill(job, missing)
+        self._fill_slots(job, missing)
         if job.account.started:
-            self._tidy(job, missing)
+            self._clean_up_after_start(job, missing)
         running = wanted - len(missing)
         return f"started {job.service.name}" + (f", {running} of {wanted} were running already" if running else "")
 
@@ -240,7 +240,7 @@ class ProcessActuator:
                 job, partial(self._supervisor.slots.write, msgspec.structs.replace(slot.record, draining=True))
             )
             self._drain(job, [slot])
-        if self._end(job, [slot]).complete:
+        if self._terminate_slots(job, [slot]).complete:
             self._launch(job, service, index, fresh=False)
         return f"restarted {name}"
 
@@ -287,20 +287,22 @@ class ProcessActuator:
         wanted, counted = job.param("replicas", 0), job.inventory.counted
         name, previous = job.service.name, len(counted)
         if wanted > previous:
-            self._fill(job, _free_slots(job, {slot.index for slot in counted}, wanted))
+            self._fill_slots(job, _free_slots(job, {slot.index for slot in counted}, wanted))
             if job.account.started:
                 self._noting(job, partial(self._supervisor.slots.remove_emptied, name))
         elif wanted < previous:
             places = stop_places(job.call.observed)
             in_order = sorted(counted, key=lambda slot: (places.get(str(slot.index), 0), -slot.index))
-            self._take_away(job, in_order[: previous - wanted], SlotState.REMOVING, None if wanted else EmptiedBy.SCALE)
+            self._remove_slots(
+                job, in_order[: previous - wanted], SlotState.REMOVING, None if wanted else EmptiedBy.SCALE
+            )
         return f"scaled {name} from {previous} to {wanted} replica{'' if wanted == 1 else 's'}"
 
     def _stop(self, job: _Job) -> str:
-        self._take_away(job, job.inventory.slots, SlotState.STOPPING, EmptiedBy.STOP)
+        self._remove_slots(job, job.inventory.slots, SlotState.STOPPING, EmptiedBy.STOP)
         return f"stopped {job.service.name}"
 
-    def _fill(self, job: _Job, indices: Sequence[int]) -> None:
+    def _fill_slots(self, job: _Job, indices: Sequence[int]) -> None:
         """Spawn processes for these slots, continuing after failures."""
         for index in indices:
             service = self._to_launch(job, index)
@@ -316,10 +318,10 @@ class ProcessActuator:
     def _vacate(self, job: _Job, slot: SlotView) -> bool:
         """End whatever still runs in the slot, and return whether it is empty."""
         if not slot.is_leaving:
-            return not slot.leftovers or self._end(job, [slot]).complete
+            return not slot.leftovers or self._terminate_slots(job, [slot]).complete
         if slot.leader is not None:
             job.account.note(f"{job.service.name}#{slot.index} was still finishing its work, but its port is needed")
-        is_empty = self._end(job, [slot]).complete
+        is_empty = self._terminate_slots(job, [slot]).complete
         self._departures.sweep(job.service.name)
         return is_empty
 
@@ -345,7 +347,7 @@ class ProcessActuator:
             job.account.note(launched.note)
         return launched.pid
 
-    def _end(self, job: _Job, slots: Sequence[SlotView], *, may_leave: bool = False) -> Termination:
+    def _terminate_slots(self, job: _Job, slots: Sequence[SlotView], *, may_leave: bool = False) -> Termination:
         """Terminate all processes in these slots. With `may_leave`, slow ones finish their work after this call."""
         grace_s = job.spec.scale_down_grace_s or job.spec.stop_grace_s
         leaves = may_leave and grace_s > LEAVE_AFTER_S and not any(slot.spare for slot in slots)
@@ -386,7 +388,7 @@ class ProcessActuator:
         ended = tuple(pid for pid in ending.signalled if pid not in ending.remaining)
         return Termination(signalled=ended)
 
-    def _take_away(self, job: _Job, slots: Sequence[SlotView], state: SlotState, emptied: EmptiedBy | None) -> None:
+    def _remove_slots(self, job: _Job, slots: Sequence[SlotView], state: SlotState, emptied: EmptiedBy | None) -> None:
         """Terminate and remove these slots. `emptied` is recorded if none remains.
 
         Slot files only help the next plane, so a failed write must not prevent termination.
@@ -400,7 +402,7 @@ class ProcessActuator:
         try:
             if job.spec.upstream is not None and emptied is None:
                 self._drain(job, occupied, for_good=True)
-            ending = self._end(job, slots, may_leave=state is SlotState.REMOVING)
+            ending = self._terminate_slots(job, slots, may_leave=state is SlotState.REMOVING)
             started = ending.complete or bool(ending.signalled)
         finally:
             if not started:  # a later exit must not be attributed to this action
@@ -418,7 +420,7 @@ class ProcessActuator:
         self._noting(job, partial(files.remove, name, *set(gone).difference(slot.index for slot in after)))
         job.account.remove(gone)
 
-    def _tidy(self, job: _Job, started: Sequence[int]) -> None:
+    def _clean_up_after_start(self, job: _Job, started: Sequence[int]) -> None:
         """After a start, remove the stop marker and the slots that it did not restore."""
         files, name = self._supervisor.slots, job.service.name
         self._noting(job, partial(files.remove_emptied, name))

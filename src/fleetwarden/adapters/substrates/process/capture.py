@@ -24,7 +24,10 @@ _BLOCK_BYTES = 1 << 16
 
 
 class FileLine(NamedTuple):
-    """`position` is made of the line's offset in its file, which rotation keeps. It is "" for an unfinished line."""
+    """A line of a log file.
+
+    `position` is made of the line's offset in its file, which rotation keeps. It is "" for an unfinished line.
+    """
 
     text: str
     position: str
@@ -47,7 +50,7 @@ class ProcessEvidence:
         inventory = self._supervisor.inventory(service.name)
         variables = self._secrets.variables(service, inventory)
         return [
-            self._one(service, slot, variables, lines_max, bytes_max)
+            self._capture_replica(service, slot, variables, lines_max, bytes_max)
             for slot in inventory.slots
             if only is None or str(slot.index) in only
         ]
@@ -60,7 +63,7 @@ class ProcessEvidence:
         def read(slot: SlotView) -> RawLog:
             lines, cut = self._lines(service, slot.index, query.lines_max + 1, LOG_BYTES_MAX)
             return RawLog(
-                replica=self._replica(slot),
+                replica=self._replica_status(slot),
                 lines=[line.text for line in lines],
                 positions=[line.position for line in lines],
                 too_large=cut and len(lines) <= query.lines_max,
@@ -70,16 +73,18 @@ class ProcessEvidence:
 
         return (read(slot) for slot in inventory.slots if query.replica in ("", str(slot.index)))
 
-    def _one(
+    def _capture_replica(
         self, service: Service, slot: SlotView, variables: Mapping[str, str], lines_max: int, bytes_max: int
     ) -> InstanceEvidence:
         found, cut = self._lines(service, slot.index, lines_max, READ_BYTES_MAX)
         written = [line.text for line in found]
         earlier = self._secrets.earlier_in(service.name, written, variables)
         lines, more = redacted_tail(written, {**variables, **earlier}, lines_max, bytes_max)
-        return replace(self._replica(slot), lines=lines, cut=cut or more, unmasked=unmasked_tail(written, len(lines)))
+        return replace(
+            self._replica_status(slot), lines=lines, cut=cut or more, unmasked=unmasked_tail(written, len(lines))
+        )
 
-    def _replica(self, slot: SlotView) -> InstanceEvidence:
+    def _replica_status(self, slot: SlotView) -> InstanceEvidence:
         record, leader = slot.own_record, slot.leader
         pid = leader.pid if leader is not None else (record.pid or None if record is not None else None)
         return InstanceEvidence(
@@ -104,9 +109,10 @@ class ProcessEvidence:
 
 
 def tail(path: Path, lines_max: int, bytes_max: int) -> tuple[list[FileLine], bool]:
-    """The last whole lines of a file, oldest first, and whether there is more; nothing for one that cannot be read.
+    """Return the last whole lines of a file, oldest first, and whether there are more.
 
-    At most `lines_max` lines in `bytes_max` bytes; a single line that is longer keeps its end.
+    Returns at most `lines_max` lines in `bytes_max` bytes; a single longer line keeps its end. An unreadable file has
+    no lines.
     """
     blocks, newlines = [], 0
     try:

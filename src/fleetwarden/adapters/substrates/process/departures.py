@@ -31,17 +31,17 @@ class Departures:
         with self._lock:
             if service not in self._watched:
                 self._watched.add(service)
-                Thread(target=self._run, args=(service,), name="process-departures", daemon=True).start()
+                Thread(target=self._sweep_until_done, args=(service,), name="process-departures", daemon=True).start()
 
     def close(self) -> None:
         self._closed.set()
 
     def sweep(self, service: str) -> None:
-        """Free the slots whose processes have ended, and kill those that are overdue. Raises FleetError."""
+        """Free the slots whose processes have ended, and kill overdue processes. Raises FleetError."""
         with self._lock:
             self._sweep(service)
 
-    def _run(self, service: str) -> None:
+    def _sweep_until_done(self, service: str) -> None:
         while not self._closed.wait(POLL_S):
             with self._lock:
                 try:

@@ -23,7 +23,7 @@ OUTPUT_MAX = 4096
 
 
 class ProcessEndpoints:
-    """`starting` says whether a process has yet to become ready."""
+    """The endpoint source for local processes. `starting` says whether a process has yet to become ready."""
 
     def __init__(
         self, supervisor: Supervisor, starting: Callable[[ProcessId], bool], environment: Mapping[str, str]
@@ -53,8 +53,8 @@ class ProcessEndpoints:
             id=str(slot.index),
             run=str(run),
             ports=lambda: ports,
-            get=partial(self._page, METRICS, run),
-            get_json=partial(self._page, JSON, run),
+            get=partial(self._fetch_page, METRICS, run),
+            get_json=partial(self._fetch_page, JSON, run),
             run_command=partial(self._output, service, slot, run),
             has_process=partial(_has_process, run),
         )
@@ -75,7 +75,7 @@ class ProcessEndpoints:
             output.seek(max(0, output.tell() - OUTPUT_MAX))
             return output.read()
 
-    def _page(self, form: Form, run: ProcessId, port: int, path: str) -> bytes:
+    def _fetch_page(self, form: Form, run: ProcessId, port: int, path: str) -> bytes:
         route = self._routes.pop((run, port), None) or (route_to(run.pid, port) or {}).get(port)
         if route is None:
             raise Retryable("the process does not serve HTTP there")
@@ -87,6 +87,6 @@ class ProcessEndpoints:
 
 
 def _has_process(leader: ProcessId, host: str, pid: int) -> bool:
-    """Each replica leads a session of its own."""
+    """Whether `pid` on `host` belongs to the replica of `leader`. Each replica leads its own session."""
     stat = stat_of(pid) if host == socket.gethostname() else None
     return stat is not None and stat.session == leader.pid

@@ -27,24 +27,30 @@ class CurrentEnvFiles:
         self._last: dict[EnvFileSource, _Reading] = {}
 
     def applied_to(self, service: Service) -> Service:
-        """The service with the files' current values. If a file is invalid or still changing, the last valid ones."""
+        """Return the service with the current values of its env files.
+
+        If a file is invalid or still changing, the last valid values are used.
+        """
         spec = service.process
         if spec is None or (source := spec.env_file_source) is None:
             return service
         last = self._last.get(source)
         variables = last.variables if last and last.configured == spec.env_file else spec.env_file
-        if (current := _read(source)) is not None and current != variables:
+        if (current := _read_variables(source)) is not None and current != variables:
             self._clock.wait(Event(), SETTLE_S)  # a file may be half written
-            if _read(source) == current:
+            if _read_variables(source) == current:
                 variables = current
         self._last[source] = _Reading(spec.env_file, variables)
         return service.with_spec(replace(spec, env_file=variables))
 
 
-def _read(source: EnvFileSource) -> dict[str, str] | None:
-    """None if a file is unreadable or invalid, which the configuration reports."""
+def _read_variables(source: EnvFileSource) -> dict[str, str] | None:
+    """Read the variables of the env files.
+
+    Returns None if a file is unreadable or invalid, which the configuration reports.
+    """
     try:
-        files = _mapping((located(path, path, 0), _assignments(path)) for path in source.paths)
+        files = _mapping((located(path, path, 0), _parse_assignments(path)) for path in source.paths)
     except OSError, ValueError:
         return None
     findings = Findings()
@@ -54,8 +60,8 @@ def _read(source: EnvFileSource) -> dict[str, str] | None:
     return {name: value for name, value in variables.items() if name not in source.overridden}
 
 
-def _assignments(path: str) -> Node:
-    """Raises OSError or ValueError."""
+def _parse_assignments(path: str) -> Node:
+    """Parse an env file into a mapping node. Raises OSError or ValueError."""
     if not Path(path).is_file():  # reading a pipe would block
         raise FileNotFoundError(path)
     assignments, problems = parse_env(Path(path).read_bytes().decode("utf-8-sig"), path)

@@ -68,7 +68,7 @@ class ExitWatcher:
         with self._lock:
             if self._closing or process in self._watched or process in self._known:
                 return
-            pidfd = self._pin(process)
+            pidfd = self._open_verified_pidfd(process)
             self._watched[process] = _Watched(service, index, pidfd)
             if pidfd is None:
                 self._unpinned.add(process)
@@ -77,7 +77,7 @@ class ExitWatcher:
                 self.alive.add(process)
                 self._poll.register(pidfd, select.EPOLLIN)
             if self._thread is None:
-                self._thread = Thread(target=self._run, name="process-exits", daemon=True)
+                self._thread = Thread(target=self._watch_until_closed, name="process-exits", daemon=True)
                 self._thread.start()
         if pidfd is None:
             self._nudge()
@@ -100,7 +100,7 @@ class ExitWatcher:
         return process in self.alive
 
     def running(self) -> list[tuple[str, int, int]]:
-        """Service, slot and pid of each watched process."""
+        """Return the service, slot index and pid of each watched process."""
         with self._lock:
             return [(watched.service, watched.index, process.pid) for process, watched in self._watched.items()]
 
@@ -137,7 +137,7 @@ class ExitWatcher:
             os.close(self._wake)
             self._wake = -1
 
-    def _run(self) -> None:
+    def _watch_until_closed(self) -> None:
         while True:
             ready = self._poll.poll(_POLL_S if self._unpinned else None)
             with self._lock:
@@ -175,7 +175,7 @@ class ExitWatcher:
             if self._wake >= 0:
                 os.eventfd_write(self._wake, 1)
 
-    def _pin(self, process: ProcessId) -> int | None:
+    def _open_verified_pidfd(self, process: ProcessId) -> int | None:
         if not self._pidfds:
             return None
         try:

@@ -40,9 +40,9 @@ class FolderCache[T]:
     def get(self, names: Iterable[str]) -> dict[str, T]:
         """Return the current value of each folder."""
         with self._lock:
-            self._invalidate()
+            self._drop_changed_entries()
         cached = self._values.get
-        return {name: value if (value := cached(name)) is not None else self._load(name) for name in names}
+        return {name: value if (value := cached(name)) is not None else self._read_and_cache(name) for name in names}
 
     def close(self) -> None:
         """Stop watching, and therefore caching."""
@@ -51,7 +51,7 @@ class FolderCache[T]:
             self._forget_all()
             self._release()
 
-    def _load(self, name: str) -> T:
+    def _read_and_cache(self, name: str) -> T:
         reader = object()
         with self._lock:
             watch = _LIBC.inotify_add_watch(self._inotify, os.fsencode(self._root / name), _CHANGES)
@@ -66,7 +66,7 @@ class FolderCache[T]:
                 self._values[name] = value
         return value
 
-    def _invalidate(self) -> None:
+    def _drop_changed_entries(self) -> None:
         inode = 0
         with suppress(OSError):
             inode = self._root.stat().st_ino

@@ -60,7 +60,10 @@ class SlotView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def own_record(self) -> SlotRecord | None:
-        """The record, unless another action has started the live process. That of a spawn has no pid yet."""
+        """The slot's record, or None if another action has started the live process.
+
+        The record of an unfinished spawn has no pid yet.
+        """
         record = self.record
         return record if record is not None and (self.leader is None or record.key == self.leader_key) else None
 
@@ -101,8 +104,10 @@ def take(
     """Build a service's inventory. `spawning` lists the slots that this plane is starting right now."""
     busy = frozenset(spawning)
     indices = sorted({*files.slots, *table.indices(service)})
-    slots = tuple(_with_spare(service, index, files, table, boot=boot, busy=index in busy) for index in indices)
-    presence, stop_key, problem = _presence(files, slots)
+    slots = tuple(
+        _slot_view_with_spare(service, index, files, table, boot=boot, busy=index in busy) for index in indices
+    )
+    presence, stop_key, problem = _derive_presence(files, slots)
     emptied = files.emptied if isinstance(files.emptied, Emptied) else None
     return Inventory(
         service=service,
@@ -142,18 +147,18 @@ def family(service: str, index: int, recorded: ProcessId | None, table: ProcessT
     return found
 
 
-def _with_spare(
+def _slot_view_with_spare(
     service: str, index: int, files: ServiceFiles, table: ProcessTable, *, boot: str, busy: bool
 ) -> SlotView:
     file, spare = files.slots.get(index), files.spares.get(index)
     if spare is None:
-        return _view(service, index, file, table, boot=boot, busy=busy)
-    slot = _view(service, index, file, table.of_key(spare.key, own=False), boot=boot, busy=busy)
-    second = _view(service, index, spare, table.of_key(spare.key, own=True), boot=boot, busy=busy)
+        return _slot_view(service, index, file, table, boot=boot, busy=busy)
+    slot = _slot_view(service, index, file, table.of_key(spare.key, own=False), boot=boot, busy=busy)
+    second = _slot_view(service, index, spare, table.of_key(spare.key, own=True), boot=boot, busy=busy)
     return msgspec.structs.replace(slot, spare=second)
 
 
-def _view(
+def _slot_view(
     service: str, index: int, file: SlotRecord | Unreadable | None, table: ProcessTable, *, boot: str, busy: bool
 ) -> SlotView:
     record = file if isinstance(file, SlotRecord) else None
@@ -163,13 +168,13 @@ def _view(
         (process for process in table.marked(service, index) if process.stat.leads),
         key=lambda process: process.stat.ticks,
     )
-    leader, key = _leader(record, table.living(recorded), heads, this_boot=this_boot)
+    leader, key = _find_leader(record, table.living(recorded), heads, this_boot=this_boot)
     others: tuple[Marked, ...] = ()
     leftovers: tuple[Stat, ...] = ()
     if leader is None:
         leftovers = tuple(sorted(family(service, index, recorded, table).values(), key=lambda stat: stat.ticks))
     else:
-        others = _others(leader, key, heads)
+        others = _find_duplicates(leader, key, heads)
     view = SlotView(
         index=index,
         file=file,
@@ -183,10 +188,10 @@ def _view(
     return msgspec.structs.replace(view, counts=busy) if view.is_leaving else view
 
 
-def _leader(
+def _find_leader(
     record: SlotRecord | None, living: Stat | None, heads: list[Marked], *, this_boot: bool
 ) -> tuple[Stat | None, str]:
-    """The live instance of a slot and the key that made it."""
+    """Return the slot's live main process and the key of the action that started it."""
     if living is not None and record is not None:
         return living, record.key
     if record is not None and this_boot:
@@ -201,8 +206,8 @@ def _leader(
     return first.stat, newest
 
 
-def _others(leader: Stat, key: str, heads: list[Marked]) -> tuple[Marked, ...]:
-    """The first process of every other key that lives in the slot."""
+def _find_duplicates(leader: Stat, key: str, heads: list[Marked]) -> tuple[Marked, ...]:
+    """Return the first process of each action key in the slot, except the leader's key."""
     found: dict[str, Marked] = {}
     for process in heads:
         if process.marker.key != key and process.stat.id != leader.id:
@@ -222,7 +227,7 @@ def _counts(file: SlotRecord | Unreadable | None, *, this_boot: bool, empty: boo
     return not (file.state is SlotState.SPAWNING and file.fresh)
 
 
-def _presence(files: ServiceFiles, slots: tuple[SlotView, ...]) -> tuple[Presence, str, str]:
+def _derive_presence(files: ServiceFiles, slots: tuple[SlotView, ...]) -> tuple[Presence, str, str]:
     counted = [slot for slot in slots if slot.counts]
     if counted:
         this_boot = any(slot.this_boot for slot in counted)

@@ -63,7 +63,7 @@ class Launcher:
     def check(self, service: Service, index: int, folders: Mapping[str, str]) -> None:
         """Raise Refused (`spawn_failed`) if the spawn is certain to fail. Changes nothing."""
         try:
-            preflight(self._order(self._env_files.applied_to(service), index, folders, key=""))
+            preflight(self._spawn_order(self._env_files.applied_to(service), index, folders, key=""))
         except Refused as error:
             raise Refused(f"{service.name}#{index}: {error.message}", code=error.code) from error
 
@@ -85,7 +85,7 @@ class Launcher:
         """
         name = f"{service.name}#{index}"
         service = self._env_files.applied_to(service)
-        spec, order = service.process, self._order(service, index, folders, key, port)
+        spec, order = service.process, self._spawn_order(service, index, folders, key, port)
         assert spec is not None
         supervisor, cwd = self._supervisor, fill(spec.cwd, placeholder_values(service, spec, index, port))
         plan = SlotRecord(
@@ -117,7 +117,7 @@ class Launcher:
                 raise Refused(reason, code="spawn_failed") from error
             return self._record(plan, pid, spare=spare)
 
-    def _order(
+    def _spawn_order(
         self, service: Service, index: int, folders: Mapping[str, str], key: str, port: int | None = None
     ) -> SpawnOrder:
         spec = service.process

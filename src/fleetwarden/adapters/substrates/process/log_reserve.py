@@ -23,13 +23,13 @@ def keep_reserve(folder: Path) -> None:
         deficit = disk_space(folder).reserve_deficit
         if not deficit or folder.stat().st_dev != folder.parent.stat().st_dev:
             return
-        files = _expendable(folder)
+        files = _files_to_trim(folder)
     except OSError:  # no folder yet
         return
     for path, size in files:
         with suppress(OSError):
             if path.suffix == ".log":
-                _cut(path)
+                _truncate_to_tail(path)
                 deficit -= size - TAIL_BYTES
             else:
                 path.unlink()
@@ -39,7 +39,7 @@ def keep_reserve(folder: Path) -> None:
             return
 
 
-def _expendable(folder: Path) -> list[tuple[Path, int]]:
+def _files_to_trim(folder: Path) -> list[tuple[Path, int]]:
     """The files to trim, in order, with their sizes."""
     backups, current = [], []
     with os.scandir(folder) as entries:
@@ -53,7 +53,7 @@ def _expendable(folder: Path) -> list[tuple[Path, int]]:
     return [(folder / name, size) for _, name, size in (*sorted(backups), *sorted(current))]
 
 
-def _cut(path: Path) -> None:
+def _truncate_to_tail(path: Path) -> None:
     with path.open("a+b", buffering=0) as file:
         file.seek(-TAIL_BYTES, os.SEEK_END)
         tail = file.read(TAIL_BYTES)

@@ -69,7 +69,7 @@ class Logs:
         self._thread: Thread | None = None
 
     def path(self, service: str, index: int) -> Path:
-        """Where that slot's output goes, over all its restarts."""
+        """Return the path of the slot's log, which is the same across restarts."""
         return self.folder / log_name(service, index)
 
     def with_backups(self, service: str, index: int) -> list[Path]:
@@ -86,7 +86,7 @@ class Logs:
         """Start the rotation thread, unless it runs."""
         with self._lock:
             if self._thread is None and not self._closing.is_set():
-                self._thread = Thread(target=self._run, name="log-rotation", daemon=True)
+                self._thread = Thread(target=self._rotate_until_closed, name="log-rotation", daemon=True)
                 self._thread.start()
 
     def close(self) -> None:
@@ -102,13 +102,13 @@ class Logs:
         except OSError:  # no folder yet, or descriptors are exhausted
             names = []
         self._listed = {}
-        before, sizes = self._sizes, self._check(names)
+        before, sizes = self._sizes, self._rotate_oversized(names)
         oversized = {name for name, size in sizes.items() if size > self._bytes_max}
         self._growing = [name for name, size in sizes.items() if size != before.get(name, 0) or name in oversized]
         self._sizes = sizes
         return len(oversized)
 
-    def _check(self, names: Iterable[str]) -> dict[str, int]:
+    def _rotate_oversized(self, names: Iterable[str]) -> dict[str, int]:
         """Rotate these files if they are oversized. Return the sizes that they had, omitting failures."""
         sizes, folder = {}, str(self.folder)
         for name in names:
@@ -150,7 +150,7 @@ class Logs:
                         _catch_up(source, target)
                         source.truncate(0)
 
-    def _run(self) -> None:
+    def _rotate_until_closed(self) -> None:
         rounds = 0
         while not self._clock.wait(self._closing, self._interval_s):
             rounds += 1
@@ -159,7 +159,7 @@ class Logs:
             if sweep or len(self._sizes) <= _FEW_FILES:
                 self.rotate()
             else:
-                self._check(self._growing)
+                self._rotate_oversized(self._growing)
             if sweep:
                 self.recover_deleted()
 
@@ -169,15 +169,15 @@ class Logs:
         with path.open("r+b") as source, copy.open("wb") as target:
             try:
                 _catch_up(source, target)
-                self._shift(path, copy)
+                self._shift_backups(path, copy)
             except OSError:
                 copy.unlink(missing_ok=True)
                 raise
             _catch_up(source, target)
             os.ftruncate(source.fileno(), 0)
 
-    def _shift(self, path: Path, newest: Path) -> None:
-        """`.1` becomes `.2` and so on, the oldest is overwritten, the newest becomes `.1`."""
+    def _shift_backups(self, path: Path, newest: Path) -> None:
+        """Renumber the backups: `.1` becomes `.2` and so on, and `newest` becomes `.1`. The oldest is lost."""
         for number in range(self._kept - 1, 0, -1):
             older = path.with_name(f"{path.name}.{number}")
             if older.exists():

@@ -85,16 +85,18 @@ class ProcessObserver:
         ]
         inventories = self._supervisor.inventories(service.name for service, _ in local)
         taken = [(service, spec, inventories[service.name]) for service, spec in local]
-        self._monitor.probe([self._probes(*each) for each in taken], at)
+        self._monitor.probe([self._probes_to_run(*each) for each in taken], at)
         seen = {service.name: self._observed(service, spec, inventory, at) for service, spec, inventory in taken}
         for service, spec, inventory in taken:
             if seen[service.name].stopping:
                 self._on_leaving(service.name)
             if spec.port is not None and self._ports is not None:
                 seen[service.name] = self._ports.applied(service, inventory, seen[service.name])
-        return seen | {each.name: self._with_upstream(each, seen[each.name]) for each, spec in local if spec.upstream}
+        return seen | {
+            each.name: self._sync_upstream_or_warn(each, seen[each.name]) for each, spec in local if spec.upstream
+        }
 
-    def _with_upstream(self, service: Service, observed: ObservedService) -> ObservedService:
+    def _sync_upstream_or_warn(self, service: Service, observed: ObservedService) -> ObservedService:
         if self._upstreams is not None and any(each.status is InstanceStatus.STARTING for each in observed.instances):
             self._upstreams.recheck_soon(service.name)
         try:
@@ -115,7 +117,9 @@ class ProcessObserver:
 
     def is_checked(self, service: Service, inventory: Inventory, slot: SlotView) -> bool:
         assert service.process is not None
-        return _with_own_check(service, service.process, inventory, slot).health.kind is not HealthKind.ALIVE
+        return (
+            _with_revision_health_check(service, service.process, inventory, slot).health.kind is not HealthKind.ALIVE
+        )
 
     def readiness(
         self, service: Service, inventory: Inventory, slot: SlotView, *, probe: bool = False
@@ -123,7 +127,7 @@ class ProcessObserver:
         """Whether a live process is up or down, or None. With `probe`, one that was never healthy is probed now."""
         assert service.process is not None
         assert slot.leader is not None
-        spec = _with_own_check(service, service.process, inventory, slot)
+        spec = _with_revision_health_check(service, service.process, inventory, slot)
         if spec.health.kind is HealthKind.ALIVE:
             return True, ""
         if probe and not self._monitor.history(slot.leader.id).was_healthy:
@@ -145,14 +149,14 @@ class ProcessObserver:
     def _is_here(self, spec: ProcessSpec) -> bool:
         return spec.host in ("", self._supervisor.host)
 
-    def _probes(self, service: Service, spec: ProcessSpec, inventory: Inventory) -> list[Probe]:
+    def _probes_to_run(self, service: Service, spec: ProcessSpec, inventory: Inventory) -> list[Probe]:
         if self._is_steady(service, inventory):
             return []
         return [
             Probe(slot.leader.id, own.health, partial(self._prober.probe, service, own, slot.index, slot.record))
             for slot in inventory.counted
             if slot.leader
-            and (own := _with_own_check(service, spec, inventory, slot)).health.kind is not HealthKind.ALIVE
+            and (own := _with_revision_health_check(service, spec, inventory, slot)).health.kind is not HealthKind.ALIVE
         ]
 
     def _store_check(self, service: Service, spec: ProcessSpec, inventory: Inventory) -> None:
@@ -185,25 +189,29 @@ class ProcessObserver:
             since = self._status_since(service.name, steady[2].status, at)
             return msgspec.structs.replace(steady[2], observed_at=at, since=since)
         self._store_check(service, spec, inventory)
-        observed = self._answer(service, spec, inventory, at)
+        observed = self._build_observation(service, spec, inventory, at)
         ready = {each.id for each in observed.instances if each.status is InstanceStatus.UP}
         with contextlib.suppress(FleetError):  # the next observation tries again
             revisions.remember_folders(self._supervisor.slots, inventory, ready)
         if any(slot.record and slot.record.folder for slot in inventory.slots):  # a folder can go at any time
             return observed
-        checks = (_with_own_check(service, spec, inventory, slot).health for slot in inventory.slots)
+        checks = (_with_revision_health_check(service, spec, inventory, slot).health for slot in inventory.slots)
         if all(slot.leader for slot in inventory.slots) and all(check.kind is HealthKind.ALIVE for check in checks):
             self._steady[service.name] = inventory, service, observed
         return observed
 
-    def _answer(self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros) -> ObservedService:
+    def _build_observation(
+        self, service: Service, spec: ProcessSpec, inventory: Inventory, at: Micros
+    ) -> ObservedService:
         first: list[ObservedInstance] = []
         further: list[ObservedInstance] = []
         oldest = at
         for slot in inventory.counted:
             leaving = slot.leader is None or (slot.record is not None and slot.record.draining)
             copy = slot.spare if leaving and slot.spare is not None and slot.spare.leader is not None else slot
-            instance, read_at = self._instance(service, _with_own_check(service, spec, inventory, copy), copy, at)
+            instance, read_at = self._observe_slot(
+                service, _with_revision_health_check(service, spec, inventory, copy), copy, at
+            )
             if slot.is_half_replaced:
                 instance = msgspec.structs.replace(
                     instance, restart_due="an interrupted action has left it half replaced"
@@ -258,10 +266,10 @@ class ProcessObserver:
         edited = known is not None and known.target != spec.health.target
         return edited and revision == declared(service, service.version)
 
-    def _instance(
+    def _observe_slot(
         self, service: Service, spec: ProcessSpec, slot: SlotView, at: Micros
     ) -> tuple[ObservedInstance, Micros]:
-        """The slot's instance, and the time of the oldest reading in it."""
+        """Return the slot's observed instance, and the time of the oldest reading that it is based on."""
         port = None if spec.port is None else spec.port + slot.index
         if slot.leader is None:
             return self._dead(service, slot, port), at
@@ -307,7 +315,7 @@ class ProcessObserver:
             )
         record = slot.record
         assert record is not None, "a slot without a file counts only while something lives in it"
-        notes = [self._how(slot, record)]
+        notes = [self._why_not_running(slot, record)]
         if notes == ["exited with code 0"] and (slot.leftovers or (port is not None and port_in_use(port))):
             notes.append("it seems to have daemonized: run it in the foreground")
         if slot.leftovers:
@@ -324,7 +332,7 @@ class ProcessObserver:
             detail="; ".join(notes),
         )
 
-    def _how(self, slot: SlotView, record: SlotRecord) -> str:
+    def _why_not_running(self, slot: SlotView, record: SlotRecord) -> str:
         if not slot.this_boot:
             return "not running since the machine booted"
         match record.state:
@@ -353,7 +361,7 @@ class ProcessObserver:
         return f"{self._supervisor.boot}:{process.pid}:{process.ticks}"
 
     def _status_since(self, name: str, status: ServiceStatus, at: Micros) -> Micros | None:
-        """When the status last changed, as far as this plane saw it; None if it never saw another."""
+        """Return when this plane saw the service's status change, or None if it has seen no change."""
         with self._lock:
             known, seen_at, since = self._since.get(name, (status, at, None))
             if at < seen_at:  # out-of-order observation
@@ -364,8 +372,10 @@ class ProcessObserver:
             return since
 
 
-def _with_own_check(service: Service, spec: ProcessSpec, inventory: Inventory, slot: SlotView) -> ProcessSpec:
-    """The block with the health check of the slot's revision."""
+def _with_revision_health_check(
+    service: Service, spec: ProcessSpec, inventory: Inventory, slot: SlotView
+) -> ProcessSpec:
+    """Return `spec` with the health check of the slot's revision."""
     check = (
         spec.health
         if slot.record is None

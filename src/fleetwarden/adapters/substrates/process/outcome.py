@@ -85,7 +85,7 @@ class OutcomeBuilder:
         parts += [reason for _, reason in self._failures]
         if self._remaining:
             parts.append(f"pid {_listed(self._remaining)} was signalled and had not ended when the time was up")
-        parts += self._deeds() + self._notes
+        parts += self._describe_effects() + self._notes
         detail = "; ".join(parts)
         if self._remaining:
             return Outcome(
@@ -96,7 +96,7 @@ class OutcomeBuilder:
             return Outcome(ok=False, code=code, detail=detail, evidence=self._evidence())
         return Outcome(ok=True, detail=detail, evidence=self._evidence())
 
-    def _deeds(self) -> list[str]:
+    def _describe_effects(self) -> list[str]:
         effects = []
         if self._ended:
             killed = f" ({_listed(self._killed)} needed SIGKILL)" if self._killed else ""

@@ -37,7 +37,7 @@ def read_versions(findings: Findings, node: Node, check: Check) -> dict[str, Ver
     found: dict[str, VersionSpec] = {}
     for key, value in node.pairs():
         name = _name(findings, key, found)
-        spec = _one(findings, key.text, value, check)
+        spec = _read_version_spec(findings, key.text, value, check)
         if name is not None and spec is not None:
             found[name] = spec
     if len(node.pairs()) > VERSIONS_MAX:
@@ -61,7 +61,7 @@ def _name(findings: Findings, key: Node, found: dict[str, VersionSpec]) -> str |
     return None
 
 
-def _one(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec | None:
+def _read_version_spec(findings: Findings, name: str, node: Node, check: Check) -> VersionSpec | None:
     before = len(findings.problems)
     if not node.mapping:
         findings.problem(node, f"versions {name}: {described(node)}, a block such as {{command: [..]}} is needed")
@@ -100,7 +100,7 @@ OWN_VARIABLES = "FLEETWARDEN_"  # the marker by which a plane finds its processe
 
 
 def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, version: str) -> ProcessSpec | None:
-    """The block, or None after at least one finding.
+    """Parse a `process:` block. Returns None if it has problems, which are added to `findings`.
 
     `folder` is the absolute path that a relative `cwd` starts from; `replicas` and `version` are the service's.
     """
@@ -109,7 +109,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
         findings.problem(node, f"process: {described(node)}, a block such as {{command: [..]}} is needed")
         return None
     keys = findings.keys(node, _KNOWN_KEYS)
-    port = _port(findings, keys.get("port"), replicas)
+    port = _read_port(findings, keys.get("port"), replicas)
     filled = Placeholders(findings, KNOWN, {"port": keys.get("port") is not None, "version": bool(version)})
     versions = read_versions(findings, keys["versions"], filled.check_each) if "versions" in keys else {}
     command: tuple[str, ...] | None = () if versions and all(spec.command for spec in versions.values()) else None
@@ -119,8 +119,8 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     elif command is None:
         missing = [name for name, spec in versions.items() if not spec.command]
         findings.problem(node, "process: command is missing" + (f" (version {missing[0]} has none)" if missing else ""))
-    cwd = _cwd(findings, keys.get("cwd"), folder, filled)
-    from_files, env = read_env_file(findings, keys.get("env_file")), _env(findings, keys.get("env"), filled)
+    cwd = _read_cwd(findings, keys.get("cwd"), folder, filled)
+    from_files, env = read_env_file(findings, keys.get("env_file")), _read_env(findings, keys.get("env"), filled)
     pinned = _pin_env_file(findings, keys.get("pin_env_file"))
     host = read_host(findings, keys.get("host"))
     health = read_health(findings, keys.get("health"), filled)
@@ -128,7 +128,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     if "stop_grace_s" in keys:
         grace = number(findings, "stop_grace_s", keys["stop_grace_s"], 0, STOP_GRACE_S_MAX)
     scope = word(findings, "stop_scope", keys["stop_scope"], ("all", "main")) if "stop_scope" in keys else None
-    upstream = _upstream(findings, keys["upstream"], folder) if "upstream" in keys else None
+    upstream = _read_upstream(findings, keys["upstream"], folder) if "upstream" in keys else None
     if upstream is not None and ("port" not in keys or health.kind is HealthKind.ALIVE):
         findings.problem(keys["upstream"], "upstream lists the ports of ready replicas: declare port and health too")
     if len(findings.problems) > before or command is None or grace is None:
@@ -153,7 +153,7 @@ def read_process(findings: Findings, node: Node, *, folder: str, replicas: int, 
     )
 
 
-def _upstream(findings: Findings, node: Node, folder: str) -> Upstream | None:
+def _read_upstream(findings: Findings, node: Node, folder: str) -> Upstream | None:
     keys = findings.keys(node, ("file", "line", "reload")) if node.mapping else {}
     if "file" not in keys:
         findings.problem(node, "upstream: expected a block such as {file: shop.conf, reload: [nginx, -s, reload]}")
@@ -170,7 +170,10 @@ def _upstream(findings: Findings, node: Node, folder: str) -> Upstream | None:
 
 
 def read_env_file(findings: Findings, node: Node | None) -> dict[str, str]:
-    """The variables that the file reader has added to each path of `env_file`. They contain no placeholders."""
+    """Merge the variables that the file reader has added to each path of `env_file`.
+
+    The values contain no placeholders.
+    """
     if node is None:
         return {}
     if not node.mapping or not all(variables.mapping for _, variables in node.pairs()):
@@ -178,7 +181,7 @@ def read_env_file(findings: Findings, node: Node | None) -> dict[str, str]:
         return {}
     last = {key.value: (key, value) for _, variables in node.pairs() for key, value in variables.pairs()}
     merged = replace(node, value=tuple(last.values()))
-    return {name: escape(value) for name, value in _env(findings, merged, None).items()}
+    return {name: escape(value) for name, value in _read_env(findings, merged, None).items()}
 
 
 def _pin_env_file(findings: Findings, node: Node | None) -> bool | None:
@@ -193,7 +196,7 @@ def _assignment(item: Node) -> tuple[Node, Node]:
     return Node(name, item.file, item.line, name), Node(value if equals else None, item.file, item.line, value)
 
 
-def _port(findings: Findings, node: Node | None, replicas: int) -> int | None:
+def _read_port(findings: Findings, node: Node | None, replicas: int) -> int | None:
     if node is None:
         return None
     port = whole(findings, "port", node, 1, PORT_MAX)
@@ -204,7 +207,7 @@ def _port(findings: Findings, node: Node | None, replicas: int) -> int | None:
     return port
 
 
-def _cwd(findings: Findings, node: Node | None, folder: str, filled: Placeholders) -> str:
+def _read_cwd(findings: Findings, node: Node | None, folder: str, filled: Placeholders) -> str:
     written = "."
     if node is not None:
         found = text(findings, "cwd", node)
@@ -215,7 +218,7 @@ def _cwd(findings: Findings, node: Node | None, folder: str, filled: Placeholder
     return posixpath.normpath(posixpath.join(folder, written))
 
 
-def _env(findings: Findings, node: Node | None, filled: Placeholders | None) -> dict[str, str]:
+def _read_env(findings: Findings, node: Node | None, filled: Placeholders | None) -> dict[str, str]:
     env: dict[str, str] = {}
     if node is None:
         return env

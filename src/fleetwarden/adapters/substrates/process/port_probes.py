@@ -37,7 +37,7 @@ class PortProbes:
 
     def applied(self, service: Service, inventory: Inventory, observed: ObservedService) -> ObservedService:
         """Return the observation with the answers so far, and keep polling its replicas."""
-        polls = [self._poll_of(service, inventory, each) for each in observed.instances]
+        polls = [self._get_or_start_poll(service, inventory, each) for each in observed.instances]
         listened = {
             each.revision: Listening(revision=each.revision, ports=each.ports)
             for each in inventory.revisions.stored
@@ -60,7 +60,7 @@ class PortProbes:
             observed, instances=tuple(instances), listened=tuple(listened.values()) if is_probed(service) else ()
         )
 
-    def _poll_of(self, service: Service, inventory: Inventory, instance: ObservedInstance) -> Poll | None:
+    def _get_or_start_poll(self, service: Service, inventory: Inventory, instance: ObservedInstance) -> Poll | None:
         replica = f"{service.name}/{instance.id}"
         if not (is_probed(service) and instance.status is InstanceStatus.UP and instance.pid and instance.port):
             self._polls.end(replica)
@@ -78,7 +78,10 @@ class PortProbes:
 
 
 def _is_better(ports: Mapping[int, int], known: Listening | None) -> bool:
-    """A revision keeps its best answer. Its replicas have different ports, so only the statuses are compared."""
+    """Whether these probe results should replace the best known results of the revision.
+
+    Replicas have different ports, so only the statuses are compared.
+    """
     return known is None or (
         set(ports.values()) != set(known.ports.values()) and not regression(known, ports) and any(ports.values())
     )

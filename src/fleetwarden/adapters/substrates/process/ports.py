@@ -7,7 +7,11 @@ from fleetwarden.domain.fleet import Service
 
 
 def port_for(service: Service, inventory: Inventory, index: int, *, spare: bool = False) -> int | None:
-    """The slot's present or usual port if no other process of the service has it, else the lowest such port."""
+    """Choose the port of a slot's new process.
+
+    That is the slot's present or usual port, unless another process of the service has it: then the lowest port that
+    the service does not use.
+    """
     assert service.process is not None
     first, moves = service.process.port, service.rollout.spare
     if first is None:

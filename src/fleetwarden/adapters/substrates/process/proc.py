@@ -69,7 +69,7 @@ class Marker(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Marker | None:
-        """The marker in `text`, or None if it is none of ours."""
+        """Parse `text` as a marker, or return None if it is malformed."""
         parts = text.split("/", 3)
         if len(parts) != 4 or not (parts[2].isascii() and parts[2].isdigit() and len(parts[2]) <= 9):
             return None
@@ -113,7 +113,10 @@ def stat_of(pid: int) -> Stat | None:
 
 
 def age_s(ticks: int) -> float:
-    """Seconds since a process with that start time began (time asleep included); no wall clock is involved."""
+    """Return the age in seconds of a process that started at `ticks`.
+
+    The age includes system sleep, and does not depend on the wall clock.
+    """
     return max(0.0, time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / _TICKS_PER_S)
 
 
@@ -133,7 +136,7 @@ def own_line() -> frozenset[int]:
 
 
 def own_markers(fleet: str) -> frozenset[tuple[str, int]]:
-    """Service and index of each instance of `fleet` that this very process runs inside of."""
+    """Return the service and slot index of each instance of `fleet` that this process runs inside."""
     found = (marker_of(pid, fleet) for pid in own_line())
     return frozenset((marker.service, marker.slot) for marker in found if marker is not None)
 

@@ -58,7 +58,7 @@ class ProcessProvider:
         return invalid
 
     def check_count(self, service: Service, count: int, fleet: Fleet) -> None:
-        """Raises Misconfigured where so many replicas need a port that does not exist, or is another service's."""
+        """Raise Misconfigured if `count` replicas need a port that does not exist or is another service's."""
         spec = service.process
         if spec is None or spec.port is None or count <= service.replicas:
             return
@@ -101,7 +101,10 @@ class ProcessProvider:
 
 
 def _why_no_second_copy(service: Service) -> str:
-    """With a fixed port, the new process could not listen, and the old one would pass its health check."""
+    """Return why a replica cannot run two processes during a start-first rollout, or "".
+
+    With a fixed port, the new process could not listen, and the old process would pass its health check.
+    """
     spec = service.process
     if spec is None or not service.rollout.spare:
         return ""

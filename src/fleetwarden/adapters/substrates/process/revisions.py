@@ -42,7 +42,7 @@ def revision_of(record: SlotRecord) -> Revision:
 
 
 def stored_in(inventory: Inventory) -> dict[Revision, StoredRevision]:
-    """The revisions that can be started again, the last one started first."""
+    """Return the revisions that can be started again, most recently started first."""
     stored = {each.revision: each for each in inventory.revisions.stored}
     for slot in inventory.slots:
         if slot.record is not None and slot.record.launched is not None:
@@ -57,14 +57,21 @@ def settings_of(inventory: Inventory) -> dict[Revision, RevisionSettings]:
 
 
 def health_of(service: Service, inventory: Inventory, revision: Revision) -> HealthCheck:
-    """The declared check for the declared revision. Any other keeps its last one that passed, or else its first."""
+    """Return the health check that applies to a revision.
+
+    The declared revision uses the declared check. Any other revision keeps its last check that passed, or else its
+    first check.
+    """
     assert service.process is not None
     stored = next((each.health for each in inventory.revisions.stored if each.revision == revision), None)
     return service.process.health if stored is None or revision == declared(service, service.version) else stored
 
 
 def resolved(service: Service, inventory: Inventory, revision: Revision) -> Service:
-    """The service as if it were declared with that revision. Raises Refused if it is neither stored nor declared."""
+    """Return the service as if it were declared with this revision.
+
+    Raises Refused if the revision is neither stored nor declared.
+    """
     spec = service.process
     assert spec is not None
     launch = LaunchSpec(spec.command_of(revision.version), spec.cwd, spec.env, spec.port)
@@ -142,9 +149,10 @@ def remember_ports(files: SlotFiles, service: str, revision: Revision, ports: Ma
 
 
 def folders_for(call: ActuationCall, inventory: Inventory, launched: Service) -> Mapping[str, str]:
-    """The folders that a `resolved` service ran in. Like an edit, a link is followed by a deploy, start or restart.
+    """Return the working folders that a `resolved` service ran in before, by symlink, to reuse them.
 
-    A repair of the declared version also follows it once the folder or the link has been removed.
+    A deploy, start or restart follows the link's current target instead, just as it applies an edit. A repair of the
+    declared version also follows the link once the folder or the link has been removed.
     """
     request, editable = call.request, is_edited_in_place(call.service, launched.version)
     stored = stored_in(inventory).get(declared(launched, launched.version))
@@ -158,7 +166,11 @@ def folders_for(call: ActuationCall, inventory: Inventory, launched: Service) ->
 
 
 def restore_points(service: Service, inventory: Inventory) -> tuple[RestorePoint, ...]:
-    """For the earlier revisions that ran behind a link, with other values of `env_file`, or as what runs now."""
+    """Return the earlier revisions with their obstacles and notes for a rollback, if any has one.
+
+    This concerns revisions that ran behind a symlink, had other `env_file` values, or start the same program as runs
+    now.
+    """
     records = [slot.record for slot in inventory.counted if slot.record is not None]
     running = set(map(revision_of, records))
     points = []
@@ -187,7 +199,10 @@ def _names_version(launch: LaunchSpec) -> bool:
 
 
 def side_effects(service: Service, inventory: Inventory) -> dict[str, tuple[str, ...]]:
-    """A process's data is never copied. Nor is its program, so a release in the same place cannot be taken back."""
+    """Return the warnings for a deploy and a rollback of this service, by action kind.
+
+    A process's data is never copied. Nor is its program, so a release in the same place cannot be rolled back.
+    """
     spec = service.process
     assert spec is not None
     launch = LaunchSpec(spec.command_of(service.version), spec.cwd, spec.env, spec.port)
@@ -204,7 +219,7 @@ def side_effects(service: Service, inventory: Inventory) -> dict[str, tuple[str,
 
 
 def outdated_variables(service: Service, launched: LaunchSpec | None) -> str:
-    """Names those of `env_file` that have changed since a revision was stored, with the remedy. Or ""."""
+    """Return a note on the `env_file` variables that changed since a revision was stored, or ""."""
     spec = service.process
     if spec is None or launched is None or not spec.pin_env_file:
         return ""
@@ -213,7 +228,10 @@ def outdated_variables(service: Service, launched: LaunchSpec | None) -> str:
 
 
 def named_by(call: ActuationCall, inventory: Inventory) -> Revision | None:
-    """The request's revision. For a caller that bypasses the executor, it is named here by the same rule."""
+    """Return the revision that the request should run.
+
+    For a caller that bypasses the executor, the revision is chosen here by the executor's rule.
+    """
     if call.request.revision is not None:
         return call.request.revision
     slots = [(slot, slot.record) for slot in inventory.counted if slot.record is not None]
@@ -238,7 +256,7 @@ def named_by(call: ActuationCall, inventory: Inventory) -> Revision | None:
 
 
 def for_slot(service: Service, inventory: Inventory, revision: Revision | None, index: int) -> Service:
-    """The service `resolved` in this revision, or else in that of the slot."""
+    """Return the service `resolved` to `revision`, or else to the slot's own revision."""
     slot = inventory.slot(index)
     if revision is None and slot is not None and slot.record is not None:
         revision = revision_of(slot.record)

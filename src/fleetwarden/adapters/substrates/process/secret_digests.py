@@ -56,10 +56,10 @@ class SecretDigests:
                 log.warning("digests of secrets not stored", service=service, error=str(error))
 
     def found_in(self, service: str, lines: Iterable[str], known: Collection[str]) -> set[str]:
-        """The earlier secrets that occur in these lines. The `known` ones need no search."""
+        """Return the earlier secrets that occur in these lines, except the `known` secrets."""
         stored = self._read(service)
         wanted = set(stored.digests) - _digests(stored.salt, known)
-        return set(_search(stored.salt, wanted, set(lines))) if wanted else set()
+        return set(_find_secrets_by_digest(stored.salt, wanted, set(lines))) if wanted else set()
 
     def _read(self, service: str) -> _File:
         try:
@@ -79,7 +79,7 @@ def _digests(salt: bytes, secrets: Iterable[str]) -> set[_Digest]:
     return {_Digest(_hint(salt, form[:_HINT_CHARS]), len(form), _digest(salt, form)) for form in forms}
 
 
-def _search(salt: bytes, wanted: Collection[_Digest], lines: Iterable[str]) -> Iterator[str]:
+def _find_secrets_by_digest(salt: bytes, wanted: Collection[_Digest], lines: Iterable[str]) -> Iterator[str]:
     lengths: dict[int, set[int]] = {}
     for each in wanted:
         lengths.setdefault(each.hint, set()).add(each.length)

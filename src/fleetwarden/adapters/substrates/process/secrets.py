@@ -44,7 +44,7 @@ class ProcessSecrets:
         self._digests.add(service.name, {secret for source in sources for secret in secret_values(source)})
 
     def earlier_in(self, service: str, lines: Sequence[str], variables: Mapping[str, str]) -> dict[str, str]:
-        """The secrets of earlier starts that these lines contain, as further variables."""
+        """Return the secrets of earlier starts that occur in these lines, as further variables to mask."""
         found = self._digests.found_in(service, lines, secret_values(variables))
         return {f"earlier {number}/secret": value for number, value in enumerate(found)}
 
@@ -69,14 +69,14 @@ class ProcessSecrets:
                 self._unpinned[service.name] = list(known)[: len(current) + CONTENTS_MAX]
 
     def variables(self, service: Service, inventory: Inventory) -> dict[str, str]:
-        """Those that it inherits, and those of its declaration and of each stored revision."""
+        """Return the service's variables for masking: inherited, declared, and from each stored revision."""
         launches = [(revision.version, each.launched) for revision, each in stored_in(inventory).items()]
         if spec := service.process:
             launches.append((service.version, LaunchSpec(spec.command, spec.cwd, spec.variables, spec.port)))
         self._note_env_file(service)
         sources = [self._inherited, *({name: value} for name, value in self._unpinned.get(service.name, ()))]
         for version, launch in launches:
-            for cwd, environment in _filled(launch, version, inventory):
+            for cwd, environment in _expand_for_slots(launch, version, inventory):
                 self._read_files(service.name, cwd, {**self._inherited, **environment})
                 sources.append(environment)
             sources.append(argument_variables(launch.command))
@@ -86,8 +86,8 @@ class ProcessSecrets:
         return {f"{number}/{name}": value for number, source in enumerate(sources) for name, value in source.items()}
 
 
-def _filled(launch: LaunchSpec, version: str, inventory: Inventory) -> Sequence[tuple[str, dict[str, str]]]:
-    """Each distinct folder and environment of the slots."""
+def _expand_for_slots(launch: LaunchSpec, version: str, inventory: Inventory) -> Sequence[tuple[str, dict[str, str]]]:
+    """Return the distinct working folders and environments of the slots, with placeholders filled."""
     found = []
     for slot in inventory.slots:
         port = (slot.record and slot.record.port) or 0

@@ -21,9 +21,10 @@ class Signaller(Protocol):
     """Sends signals."""
 
     def send(self, process: Stat, number: int, *, group: bool) -> bool:
-        """Signal that very process, or with `group` the whole process group that it leads.
+        """Signal exactly this process or, with `group`, the process group that it leads.
 
-        Returns whether it was sent; False if the process is gone.  Raises Refused: `self_target`, `not_permitted`.
+        Returns whether the signal was sent: False if the process is gone. Raises Refused (`self_target`,
+        `not_permitted`).
         """
 
 
@@ -82,7 +83,10 @@ def may_signal(process: Stat) -> None:
 
 @contextlib.contextmanager
 def open_pidfd(pid: int) -> Iterator[int | None]:
-    """A descriptor that pins `pid`; None where the kernel has none.  Raises ProcessLookupError if it is gone."""
+    """Yield a pidfd for `pid`, or None if the kernel provides none.
+
+    Raises ProcessLookupError if the process is gone.
+    """
     try:
         descriptor = pidfd_open(pid)
     except ProcessLookupError:

@@ -180,13 +180,13 @@ class SlotFiles:
         for name in names:
             stem, dot, kind = name.rpartition(".")
             if dot and kind == "json" and stem.isascii() and stem.isdigit():
-                found = self._slot(service, int(stem))
+                found = self._read_slot(service, int(stem))
                 if found is not None:
                     slots[int(stem)] = found
         emptied = _decode(folder / _EMPTIED, Emptied) if _EMPTIED in names else None
         decoded = (_decode(folder / name, SlotRecord) for name in names if name.endswith(_SPARE))
         spares = {record.index: record for record in decoded if isinstance(record, SlotRecord)}
-        return ServiceFiles(dict(sorted(slots.items())), emptied, self._revisions(service), spares)
+        return ServiceFiles(dict(sorted(slots.items())), emptied, self._read_revisions(service), spares)
 
     def write(self, *records: SlotRecord, spare: bool = False) -> None:
         """Write records of one service. Each write is atomic, but a failure leaves the earlier ones in place."""
@@ -212,7 +212,7 @@ class SlotFiles:
         if not (self.folder / service).is_dir():
             return
         with self._alone(service):
-            current = self._slot(service, index)
+            current = self._read_slot(service, index)
             changed = change(current) if isinstance(current, SlotRecord) else None
             if changed is not None:
                 _replace(self._path(service, index), msgspec.json.encode(changed))
@@ -224,7 +224,7 @@ class SlotFiles:
     def remove_unchanged(self, record: SlotRecord) -> None:
         """Delete the record's file, unless another process has taken its slot."""
         with self._alone(record.service):
-            if self._slot(record.service, record.index) == record:
+            if self._read_slot(record.service, record.index) == record:
                 self._path(record.service, record.index).unlink()
 
     def write_emptied(self, service: str, emptied: Emptied) -> None:
@@ -239,14 +239,17 @@ class SlotFiles:
     def update_revisions(self, service: str, change: Callable[[Revisions], Revisions]) -> None:
         """Read-modify-write the service's revisions, under the same lock as `update`."""
         with self._alone(service):
-            _replace(self.folder / service / _REVISIONS, msgspec.json.encode(change(self._revisions(service))))
+            _replace(self.folder / service / _REVISIONS, msgspec.json.encode(change(self._read_revisions(service))))
 
-    def _revisions(self, service: str) -> Revisions:
-        """An unreadable file counts as empty: slots have their own revisions, and any other is judged as a deploy."""
+    def _read_revisions(self, service: str) -> Revisions:
+        """Read the service's stored revisions. An unreadable file counts as empty.
+
+        That is safe: slots record their own revisions, and any other revision is judged as a deploy.
+        """
         found = _decode(self.folder / service / _REVISIONS, Revisions)
         return found if isinstance(found, Revisions) else Revisions()
 
-    def _slot(self, service: str, index: int) -> SlotRecord | Unreadable | None:
+    def _read_slot(self, service: str, index: int) -> SlotRecord | Unreadable | None:
         path = self._path(service, index)
         found = _decode(path, SlotRecord)
         if isinstance(found, SlotRecord) and (found.service, found.index) != (service, index):

@@ -84,7 +84,7 @@ def placeholder_values(
 
 
 def fill(text: str, values: Mapping[str, str | int]) -> str:
-    """`text` with its placeholders filled.  Raises Refused (`bad_placeholder`) for one that has no value here."""
+    """Fill the placeholders in `text`. Raises Refused (`bad_placeholder`) if a value is missing."""
     try:
         return expand(text, values)
     except KeyError as error:

@@ -52,13 +52,13 @@ class ProcessStepper:
         try:
             launched = stored.for_slot(service, inventory, revision, int(rollout.replica or slots[0].index))
             assert launched.process is not None
-            health, order = launched.process.health, _by_ports(launched, slots)
+            health, order = launched.process.health, _order_by_ports(launched, slots)
             for slot in () if rollout.steps else slots:  # so as not to stop a process that cannot be replaced
                 self._check(call, inventory, slot)
         except Refused as error:
             failure = Halt(code=error.code, reason=untyped(str(error)))
         return View(
-            replicas=tuple(self._replica(call, rollout, inventory, slot, revision) for slot in order or slots),
+            replicas=tuple(self._view_replica(call, rollout, inventory, slot, revision) for slot in order or slots),
             ordered=order is not None,
             failure=failure,
             start_first=service.rollout.order == START_FIRST,
@@ -68,7 +68,7 @@ class ProcessStepper:
             stable_s=SETTLE_S * (health.kind is HealthKind.ALIVE),
         )
 
-    def _replica(
+    def _view_replica(
         self, call: ActuationCall, rollout: Rollout, inventory: Inventory, slot: SlotView, revision: Revision | None
     ) -> Replica:
         ours = (each for each in (slot.spare, slot) if each and each.record and each.record.key == call.key)
@@ -78,14 +78,17 @@ class ProcessStepper:
         awaited = str(slot.index) == rollout.replica
         return Replica(
             id=str(slot.index),
-            old=None if new is slot else self._copy(call.service, inventory, slot, awaited=False),
-            new=None if new is None else self._copy(call.service, inventory, new, awaited=awaited),
+            old=None if new is slot else self._view_process(call.service, inventory, slot, awaited=False),
+            new=None if new is None else self._view_process(call.service, inventory, new, awaited=awaited),
             current=current and not (call.request.kind == Kind.RESTART and revision is None and record is None),
             leftover=new is None and not awaited and slot.is_half_replaced,
         )
 
-    def _copy(self, service: Service, inventory: Inventory, slot: SlotView, *, awaited: bool) -> Copy:
-        """A process that no probe has failed counts as ready, unless the rollout awaits it."""
+    def _view_process(self, service: Service, inventory: Inventory, slot: SlotView, *, awaited: bool) -> Copy:
+        """Return the state of one of a replica's processes, for the rollout.
+
+        A process that has failed no probe counts as ready, unless the rollout awaits it.
+        """
         spec, record = service.process, slot.record
         assert spec is not None
         if slot.leader is None:
@@ -107,7 +110,7 @@ class ProcessStepper:
         )
 
     def keep(self, running: Collection[str]) -> None:
-        """A view of processes remembers nothing."""
+        """Do nothing: this stepper keeps no state between views."""
 
     def perform(self, call: ActuationCall, rollout: Rollout) -> Outcome:
         step = rollout.step
@@ -122,7 +125,7 @@ class ProcessStepper:
                 case Verb.START:
                     return self._start(call, inventory, slot, spare=rollout.start_first)
                 case Verb.COMMIT:
-                    return self._commit(call.service, slot)
+                    return self._promote_spare(call.service, slot)
                 case Verb.RESTORE:
                     return self._restore(call, inventory, slot, stopped=rollout.stopped_old)
                 case Verb.DRAIN:
@@ -159,11 +162,14 @@ class ProcessStepper:
         return Outcome(ok=True, detail=note, evidence=evidence)
 
     def _drain(self, service: Service, slot: SlotView, *, spare: bool) -> Outcome:
-        """If the proxy does not let go of an old process, that stays in service. A rejected spare ends regardless."""
+        """Take a process out of the proxy's upstream.
+
+        If the proxy cannot be updated, an old process stays in service, but a rejected spare ends regardless.
+        """
         if (record := (slot.spare.record if spare and slot.spare else slot.record)) is not None:
             self._supervisor.slots.write(replace(record, draining=True), spare=spare)
         if spare:
-            return self._synced(service)
+            return self._sync_upstream_best_effort(service)
         try:
             self._observer.sync_upstream(service)
         except Refused:
@@ -182,26 +188,32 @@ class ProcessStepper:
         detail = f"pid {', '.join(map(str, pids))} needed SIGKILL" if killed else "" if spare else "; ".join(doubles)
         return Outcome(ok=True, detail=detail, evidence={"ended": pids, **({"killed": pids} if killed else {})})
 
-    def _commit(self, service: Service, slot: SlotView) -> Outcome:
+    def _promote_spare(self, service: Service, slot: SlotView) -> Outcome:
         if slot.spare is not None and slot.spare.record is not None:
             inventory = self._supervisor.inventory(service.name)
             launched = stored.resolved(service, inventory, stored.revision_of(slot.spare.record))
             stored.remember(self._supervisor.slots, inventory, launched, first=True)
             self._supervisor.slots.promote_spare(service.name, slot.index)
-        return self._synced(service)
+        return self._sync_upstream_best_effort(service)
 
     def keep_ready_copy(self, call: ActuationCall, inventory: Inventory, slot: SlotView) -> bool:
-        """Reduce a half-replaced slot to its working process, or return False if it has none. Raises FleetError."""
+        """Keep only the working process of a half-replaced slot. Returns False if no process works.
+
+        Raises FleetError.
+        """
         kept = slot.spare if slot.leader is None and slot.spare is not None else slot
         if kept.leader is None or self._observer.readiness(call.service, inventory, kept)[0] is False:
             return False
         return self._restore(call, inventory, slot, stopped=False).ok
 
     def _restore(self, call: ActuationCall, inventory: Inventory, slot: SlotView, *, stopped: bool) -> Outcome:
-        """The controller has ended this rollout's spare. One that another action left is ended here."""
+        """Undo an unfinished replacement, so that the slot has one process in service.
+
+        The controller has already ended this rollout's spare. A spare that another action left is ended here.
+        """
         service, files, spare = call.service, self._supervisor.slots, slot.spare
         if spare is not None and spare.leader is not None and slot.leader is None:
-            return self._commit(service, slot)
+            return self._promote_spare(service, slot)
         if spare is not None:
             if not self._terminator.end_spare(service.name, slot, call.deadline).complete:
                 raise Refused(f"the second process of {service.name}#{slot.index} has not ended", code="still_ending")
@@ -212,10 +224,10 @@ class ProcessStepper:
             self._launcher.launch(former, slot.index, key, folders=folders, port=record.port, fresh=False)
         elif record is not None and record.draining:
             files.write(replace(record, draining=False))
-        return self._synced(service)
+        return self._sync_upstream_best_effort(service)
 
-    def _synced(self, service: Service) -> Outcome:
-        """For a step that a failed reload must not stop. Every observation tries the reload again."""
+    def _sync_upstream_best_effort(self, service: Service) -> Outcome:
+        """Sync the upstream without failing the step on a failed reload, which every observation retries."""
         try:
             self._observer.sync_upstream(service)
         except Refused as error:
@@ -223,8 +235,11 @@ class ProcessStepper:
         return _DONE
 
 
-def _by_ports(service: Service, slots: Sequence[SlotView]) -> list[SlotView] | None:
-    """If the ports shift onto those of other replicas, the order that begins at the free end of the range."""
+def _order_by_ports(service: Service, slots: Sequence[SlotView]) -> list[SlotView] | None:
+    """Return a replacement order that avoids port conflicts, or None if any order works.
+
+    If the ports shift onto those of other replicas, the order begins at the free end of the range.
+    """
     assert service.process is not None
     first = service.process.port
     records = (slot.record for slot in slots if slot.record is not None and slot.leader is not None)

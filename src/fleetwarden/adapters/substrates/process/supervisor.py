@@ -95,7 +95,7 @@ class Supervisor:
         return self._inventories(services)
 
     def inventory(self, service: str) -> Inventory:
-        """`inventories` for one service."""
+        """Return the inventory of one service; see `inventories`."""
         return self.inventories([service])[service]
 
     def table(self, service: str, recorded: Iterable[int]) -> ProcessTable:
@@ -133,7 +133,7 @@ class Supervisor:
                 inventories[name] = known.inventory
                 continue
             self._steady.pop(name, None)
-            inventories[name] = inventory = self._take(name, current, spawning.get(name, ()))
+            inventories[name] = inventory = self._take_inventory(name, current, spawning.get(name, ()))
             recorded = [slot for slot in inventory.slots if slot.is_recorded]
             complete = name in running and name not in spawning and len(recorded) == len(current.slots)
             if complete and keys <= {(slot.index, slot.leader_key) for slot in recorded}:
@@ -147,7 +147,7 @@ class Supervisor:
             for index, slot in files.slots.items()
         )
 
-    def _take(self, service: str, files: ServiceFiles, spawning: Iterable[int]) -> Inventory:
+    def _take_inventory(self, service: str, files: ServiceFiles, spawning: Iterable[int]) -> Inventory:
         recorded = [
             slot.pid
             for slot in (*files.slots.values(), *files.spares.values())

@@ -37,7 +37,7 @@ class ProcessTable:
         return stat if stat is not None and stat.lives else None
 
     def present(self, who: ProcessId | None) -> Stat | None:
-        """Like `living`, but includes zombies, whose pids cannot have been reused."""
+        """Return the process's stat like `living`, but also for a zombie, whose pid cannot have been reused."""
         stat = self._stats.get(who.pid) if who is not None else None
         return stat if stat is not None and stat.id == who else None
 
@@ -50,12 +50,12 @@ class ProcessTable:
         return self._marked.get((service, index), [])
 
     def of_key(self, key: str, *, own: bool) -> ProcessTable:
-        """A copy in which only the processes with this key are marked or, without `own`, only the others."""
+        """Return a copy that marks only the processes with this key or, without `own`, only the others."""
         marked = (each for found in self._marked.values() for each in found if (each.marker.key == key) is own)
         return ProcessTable(self._stats.values(), marked, self.outputs)
 
     def indices(self, service: str) -> frozenset[int]:
-        """Slots of the service that live processes name."""
+        """Return the service's slot indices that occur in the markers of live processes."""
         return frozenset(index for name, index in self._marked if name == service)
 
 

@@ -48,8 +48,11 @@ class Terminator:
     def _recorded(self, slot: SlotView) -> ProcessId | None:
         return slot.record.process if slot.record is not None and slot.record.boot == self._supervisor.boot else None
 
-    def _members(self, service: str, slots: Sequence[SlotView], *, spare: bool | None) -> dict[ProcessId, Stat]:
-        """The live processes of these slots: those of their spares, the others, or with None both."""
+    def _live_processes(self, service: str, slots: Sequence[SlotView], *, spare: bool | None) -> dict[ProcessId, Stat]:
+        """Return the live processes of these slots.
+
+        `spare` selects only those of the spares (True), only the others (False), or both (None).
+        """
         copies = [(slot, each) for slot in slots for each in (slot, slot.spare) if each is not None]
         table = self._supervisor.table(service, [found.pid for _, each in copies if (found := self._recorded(each))])
         members: dict[ProcessId, Stat] = {}
@@ -62,7 +65,7 @@ class Terminator:
 
     def signal(self, service: str, slot: SlotView, number: Signals, *, spare: bool, main_only: bool) -> list[int]:
         """Send one signal without waiting, and return the pids. Raises Refused or Retryable if none was sent."""
-        alive = self._members(service, [slot], spare=spare)
+        alive = self._live_processes(service, [slot], spare=spare)
         for stat in alive.values():
             may_signal(stat)
         main = self._recorded(slot.spare if spare and slot.spare else slot)
@@ -93,7 +96,7 @@ class Terminator:
         With `leave_after_s`, return that early in the grace period, and leave the rest of it to the caller.
         Raises Refused (`self_target`) or Retryable, but only before the first signal.
         """
-        alive = self._members(service, slots, spare=spare)
+        alive = self._live_processes(service, slots, spare=spare)
         for stat in alive.values():
             may_signal(stat)
         started = self._clock.monotonic()
@@ -113,7 +116,7 @@ class Terminator:
             try:
                 still = _still(alive)
                 if not still or now >= kill_at:  # rescan by session and marker for new children
-                    still |= self._members(service, slots, spare=spare)
+                    still |= self._live_processes(service, slots, spare=spare)
                 alive = still
             except FleetError as error:  # /proc is unreadable, so assume that they are alive
                 run.trouble = error.message
@@ -144,13 +147,13 @@ class _TerminationRun:
         for stat in sorted(stats, key=lambda stat: (stat.group != stat.pid, stat.ticks)):
             leads = groups and stat.group == stat.pid
             if leads or stat.group not in reached:
-                if not self._sent(stat, number, group=leads):
+                if not self._try_send(stat, number, group=leads):
                     continue
                 if leads:
                     reached.add(stat.group)
             self._note(stat, number)
 
-    def _sent(self, stat: Stat, number: Signals, *, group: bool) -> bool:
+    def _try_send(self, stat: Stat, number: Signals, *, group: bool) -> bool:
         try:
             return self._signaller.send(stat, number, group=group)
         except FleetError as error:

@@ -28,7 +28,10 @@ def drain_s(service: Service) -> float:
 
 
 class Upstreams:
-    """`recheck` requests another observation of a service. Without `acting`, nothing is written."""
+    """The writer of upstream files, which also has the proxy reload them.
+
+    `recheck` requests another observation of a service. Without `acting`, nothing is written.
+    """
 
     def __init__(
         self, supervisor: Supervisor, environment: Mapping[str, str], recheck: Callable[[str], None], *, acting: bool
@@ -46,14 +49,17 @@ class Upstreams:
             timer.cancel()
 
     def recheck_soon(self, name: str) -> None:
-        """A replica that is starting must get its traffic without waiting for a regular pass."""
+        """Schedule an early observation, so that a starting replica gets traffic before the next regular pass."""
         if self._acting and not ((timer := self._timers.get(name)) and timer.is_alive()):
             self._timers[name] = timer = Timer(RECHECK_S, self._recheck, [name])
             timer.daemon = True
             timer.start()
 
     def sync(self, service: Service, is_ready: Readiness) -> None:
-        """Raises Refused (`upstream_failed`), and then tries again at the next call."""
+        """Write the ready replicas to the upstream file and reload the proxy, if anything has changed.
+
+        Raises Refused (`upstream_failed`); the next call then tries again.
+        """
         assert service.process is not None
         upstream = service.process.upstream
         if upstream is None or not self._acting or service.mode is not Mode.LIVE:

@@ -24,7 +24,7 @@ class GrantClaims:
     def login(self) -> str:
         """The value of the person claim."""
         name = self._spec.person_claim
-        login = claim_at(self._source_of(name), name)
+        login = claim_at(self._claims_containing(name), name)
         if not isinstance(login, str) or not login:
             raise SignInRefused(f"the identity provider sent no claim {name}", hint="check scopes in sso.yml")
         malformed = len(login) > LOGIN_MAX or not login.isprintable() or " " in login
@@ -33,27 +33,28 @@ class GrantClaims:
         return login if name == "sub" else fold(login)
 
     def groups(self) -> tuple[str, ...]:
-        return _groups_in(self._source_of(self._spec.groups_claim), self._spec.groups_claim)
+        return _groups_in(self._claims_containing(self._spec.groups_claim), self._spec.groups_claim)
 
     def has_groups(self) -> bool:
         """Whether the response tells the groups. An ID token does so also without the claim, if there are none."""
         with suppress(SignInRefused):
-            return bool(self._grant.claims) or any(not _decoded(group) for group in self.groups())
+            return bool(self._grant.claims) or any(not _decode_json_groups(group) for group in self.groups())
         return False
 
     def groups_in_userinfo(self) -> bool:
         return claim_at(self._optional_userinfo, self._spec.groups_claim) is not None
 
     def current_groups(self, *, were_in_userinfo: bool) -> tuple[str, ...]:
-        """The groups that userinfo does not contradict, since a refreshed ID token may repeat those of the sign-in.
+        """Return the person's groups that userinfo does not contradict.
 
-        Providers omit an empty claim, so userinfo that used to list groups and has no claim now lists none.
+        A refreshed ID token may repeat the groups of the sign-in. Providers omit an empty claim, so userinfo that used
+        to list groups and has no claim now lists no groups.
         """
         groups = self.groups()
         if not (self.groups_in_userinfo() or (were_in_userinfo and self._optional_userinfo)):
             return groups
         listed = _groups_in(self._optional_userinfo, self._spec.groups_claim)
-        current = set(listed).union(*map(_decoded, listed))
+        current = set(listed).union(*map(_decode_json_groups, listed))
         return tuple(group for group in groups if group in current)
 
     def groups_hint(self) -> str:
@@ -63,14 +64,17 @@ class GrantClaims:
             shown = ", ".join(repr(group[:100]) for group in groups[:GROUPS_SHOWN])
             more = f" and {len(groups) - GROUPS_SHOWN} more" if len(groups) > GROUPS_SHOWN else ""
             return f"ask an administrator; sso.yml grants no access to {shown}{more}"
-        if claim_at(self._source_of(path), path) is not None:
+        if claim_at(self._claims_containing(path), path) is not None:
             return f"ask an administrator; the claim {path} is empty"
         if claim_at(self._grant.claims, f"_claim_names.{path}") is not None:
             return "the account has too many groups for a token: have the provider send only this client's groups"
         return f"the identity provider sent no {path} claim: check scopes and groups_claim in sso.yml"
 
-    def _source_of(self, path: str) -> Claims:
-        """The ID token's claims if they include `path`, and otherwise userinfo. An address must be verified."""
+    def _claims_containing(self, path: str) -> Claims:
+        """Return the ID token's claims if they include `path`, and otherwise userinfo.
+
+        Raises SignInRefused for an unverified e-mail address, unless the claim is trusted.
+        """
         needs_proof = path == "email" and not self._spec.trust_person_claim
         claims = self._grant.claims
         if claim_at(claims, path) is None:
@@ -100,13 +104,16 @@ class GrantClaims:
 
 
 def _groups_in(claims: Claims, path: str) -> tuple[str, ...]:
-    """A name, a list of names, or an object with the names as its keys."""
+    """Return the groups in a claim, which is a name, a list of names, or an object keyed by name."""
     value = claim_at(claims, path)
     return tuple(value) if isinstance(value, Mapping) else claim_values(claims, path)
 
 
-def _decoded(group: str) -> list[str]:
-    """The names in a list that was sent as JSON text, as by Entra ID's first userinfo endpoint. They only confirm."""
+def _decode_json_groups(group: str) -> list[str]:
+    """Return the names in a group list that was sent as JSON text, or [].
+
+    Entra ID's first userinfo endpoint sends such text. These names only confirm groups, and never add any.
+    """
     with suppress(msgspec.DecodeError):
         return msgspec.json.decode(group, type=list[str])
     return []

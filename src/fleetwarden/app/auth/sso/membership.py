@@ -35,7 +35,7 @@ REFRESH_TOKEN = "refresh token"  # noqa: S105  the purpose of an encryption key
 
 
 class Membership:
-    """Each method raises StoreUnavailable."""
+    """Rechecks the groups of signed-in people with the provider. Each method may raise StoreUnavailable."""
 
     def __init__(self, clock: Clock, store: Store, providers: Providers) -> None:
         self._clock = clock
@@ -62,25 +62,25 @@ class Membership:
         raise SignInEnded(problem or "Your group membership must be confirmed again")
 
     def recheck_voters(self) -> None:
-        """Recheck the sign-ins that votes depend on. It calls the provider."""
+        """Call the provider to recheck the sign-ins that votes depend on."""
 
         def due(tx: Tx) -> list[str]:
-            voters = {vote.by for _, vote in _votes(tx)}
+            voters = {vote.by for _, vote in _sign_in_votes(tx)}
             return [key for key, each in self._sign_ins_of(tx, voters) if _is_due(each, tx.now())]
 
         for key in self._store.read(due):
             self._recheck(key)
 
     def withdraw_unconfirmed_votes(self) -> None:
-        """Withdraw each vote that its voter could not cast now. It never calls the provider."""
+        """Withdraw each vote that its voter could not cast now, without calling the provider."""
 
         def write(tx: Tx) -> None:
             tx.lock_admission(exclusive=True)
-            for approval, voter in self._unconfirmed(tx):
+            for approval, voter in self._unconfirmed_votes(tx):
                 why = "the identity provider no longer confirms the voter's access"
                 withdraw_votes(tx, approval, [voter], why, "plane")
 
-        if self._store.read(self._unconfirmed):
+        if self._store.read(self._unconfirmed_votes):
             self._store.transact("withdraw_votes", write)
 
     def sign_out(self, key: str) -> None:
@@ -90,7 +90,7 @@ class Membership:
             tx.lock_admission(exclusive=True)
             row, (_, sign_in, _) = tx.console_sessions.get(key), self._read(tx, key)
             person = None if sign_in is None else self._person(tx, sign_in)
-            ends = [approval.expires_at for approval, vote in _votes(tx) if vote.by == person]
+            ends = [approval.expires_at for approval, vote in _sign_in_votes(tx) if vote.by == person]
             if row is not None and ends:
                 tx.console_sessions.update(replace(row, ends_at=min(row.ends_at, max(ends))))
             else:
@@ -101,7 +101,7 @@ class Membership:
     def _read(self, tx: Tx, key: str) -> tuple[Micros, SignIn | None, Caller | None]:
         row, now = tx.console_sessions.get(key), tx.now()
         sign_in = None if row is None else self._live(row, now)
-        return now, sign_in, None if sign_in is None else self._confirmed(tx, sign_in)
+        return now, sign_in, None if sign_in is None else self._confirmed_caller(tx, sign_in)
 
     def _live(self, row: ConsoleSession, now: Micros) -> SignIn | None:
         spec, sign_in = self._providers.file.current().provider, row.sign_in
@@ -112,7 +112,7 @@ class Membership:
     def _person(self, tx: Tx, sign_in: SignIn) -> str:
         return person_of(tx, self._providers.file.current(), sign_in.subject, sign_in.login)
 
-    def _confirmed(self, tx: Tx, sign_in: SignIn) -> Caller | None:
+    def _confirmed_caller(self, tx: Tx, sign_in: SignIn) -> Caller | None:
         access = self._providers.file.current().access_of(sign_in.groups)
         if not access.roles or not _is_current(sign_in, tx.now()):
             return None
@@ -125,10 +125,10 @@ class Membership:
             if (sign_in := self._live(row, tx.now())) is not None and self._person(tx, sign_in) in people:
                 yield row.digest, sign_in
 
-    def _unconfirmed(self, tx: Tx) -> list[tuple[ActionApproval, str]]:
-        votes = _votes(tx)
+    def _unconfirmed_votes(self, tx: Tx) -> list[tuple[ActionApproval, str]]:
+        votes = _sign_in_votes(tx)
         sign_ins = self._sign_ins_of(tx, {vote.by for _, vote in votes})
-        callers = [caller for _, sign_in in sign_ins if (caller := self._confirmed(tx, sign_in)) is not None]
+        callers = [caller for _, sign_in in sign_ins if (caller := self._confirmed_caller(tx, sign_in)) is not None]
         return [
             (approval, vote.by)
             for approval, vote in votes
@@ -137,7 +137,7 @@ class Membership:
 
     def _recheck(self, key: str) -> str:
         """Ask the provider for the groups, unless another request does. Return what went wrong, or ""."""
-        if (sign_in := self._store.transact("recheck_claim", lambda tx: self._claim(tx, key))) is None:
+        if (sign_in := self._store.transact("recheck_claim", lambda tx: self._claim_recheck(tx, key))) is None:
             return ""
         started, problem = sign_in.claimed_until - CLAIM_S * SECOND, ""
         try:
@@ -163,7 +163,7 @@ class Membership:
             listed = sign_in.groups_in_userinfo or claims.groups_in_userinfo()
             sign_in = replace(sign_in, groups=mapped, confirmed_at=started, claimed_until=0, groups_in_userinfo=listed)
         except SignInRefused as error:
-            self._end(key, sign_in, error.message)
+            self._end_sign_in(key, sign_in, error.message)
             return f"Your sign-in has ended: {error.message}"
         except Retryable as error:
             log.warning("group membership cannot be rechecked", login=sign_in.login, reason=error.message)
@@ -172,7 +172,7 @@ class Membership:
         self._store.transact("recheck", lambda tx: _save(tx, key, sign_in))
         return problem
 
-    def _claim(self, tx: Tx, key: str) -> SignIn | None:
+    def _claim_recheck(self, tx: Tx, key: str) -> SignIn | None:
         tx.lock_admission(exclusive=True)
         now, sign_in, _ = self._read(tx, key)
         if sign_in is None or not _is_due(sign_in, now):
@@ -181,7 +181,7 @@ class Membership:
         _save(tx, key, claimed)
         return claimed
 
-    def _end(self, key: str, sign_in: SignIn, reason: str) -> None:
+    def _end_sign_in(self, key: str, sign_in: SignIn, reason: str) -> None:
         def write(tx: Tx) -> None:
             person = self._person(tx, sign_in)
             tx.console_sessions.delete(key)
@@ -205,7 +205,7 @@ def _save(tx: Tx, key: str, sign_in: SignIn) -> None:
         tx.console_sessions.update(replace(row, sign_in=sign_in))
 
 
-def _votes(tx: Tx) -> Sequence[tuple[ActionApproval, Vote]]:
+def _sign_in_votes(tx: Tx) -> Sequence[tuple[ActionApproval, Vote]]:
     """The votes on open approvals that were cast through a sign-in."""
     return [
         (approval, vote)

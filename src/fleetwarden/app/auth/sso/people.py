@@ -28,7 +28,10 @@ def bind(tx: Tx, config: SsoDocument, spec: ProviderSpec, subject: str, login: s
 
 
 def person_of(tx: Tx, config: SsoDocument, subject: str, login: str) -> str:
-    """The entry under `people`, or else the login. If tokens spell it in another case, their spelling is used."""
+    """Return the person for a provider account: its entry under `people`, or else its login.
+
+    If tokens spell the name in another case, their spelling is used.
+    """
     name = config.by_subject.get(subject) or config.by_login.get(fold(login)) or login
     if name == subject:  # subjects are case-sensitive
         return name
@@ -36,7 +39,10 @@ def person_of(tx: Tx, config: SsoDocument, subject: str, login: str) -> str:
 
 
 def linked_person(tx: Tx, config: SsoDocument, name: str) -> str:
-    """The person of a token. If it is named by a login that `people` links, it is that entry, as the sign-in is."""
+    """Return the person behind a token's name.
+
+    If the name is a login that `people` links, that entry is the person, as for a sign-in.
+    """
     owner = tx.facts.get(_login_fact(name))
     subject = "" if owner is None else str(owner["subject"])
     is_linked = subject in config.by_subject or fold(name) in config.by_login

@@ -46,7 +46,7 @@ class Providers:
         return list(dict.fromkeys(self.issuer_of(each) for each in (config.provider, *config.jobs) if each is not None))
 
     def spec(self) -> ProviderSpec:
-        """Raises SignInRefused."""
+        """Return the configured sign-in provider. Raises SignInRefused if no provider is configured."""
         if (spec := self.file.current().provider) is None:
             raise SignInRefused("single sign-on is not configured")
         return spec
@@ -58,7 +58,7 @@ class Providers:
         return self._cipher(spec, purpose).encrypt(plain).decode().rstrip("=")
 
     def decrypt(self, spec: ProviderSpec, purpose: str, encrypted: str) -> bytes | None:
-        """None unless it was encrypted for this purpose, issuer, client and secret."""
+        """Decrypt a value; None unless it was encrypted for this purpose, issuer, client and secret."""
         try:
             return self._cipher(spec, purpose).decrypt(encrypted + "=" * (-len(encrypted) % 4))
         except InvalidToken, ValueError:

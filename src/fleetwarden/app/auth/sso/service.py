@@ -25,7 +25,7 @@ CLOSE_WAIT_S = 5.0
 
 
 class SingleSignOn:
-    """With `inline`, background work runs on the caller's thread."""
+    """A plane's single sign-on. With `inline`, background work runs on the caller's thread."""
 
     def __init__(self, clock: Clock, store: Store, settings: Settings, *, inline: bool) -> None:
         self.providers = Providers(clock, settings, SsoFile(settings))

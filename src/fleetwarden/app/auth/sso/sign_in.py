@@ -40,7 +40,7 @@ class Attempt(Record):
 
 
 class SignInFlow:
-    """Each method raises SignInRefused or Retryable."""
+    """The authorisation code flow of a sign-in. Each method may raise SignInRefused or Retryable."""
 
     def __init__(self, store: Store, providers: Providers, public_url: str) -> None:
         self._store = store
@@ -60,7 +60,7 @@ class SignInFlow:
         return url, state, self._providers.encrypt(spec, _ATTEMPT, msgspec.json.encode(attempt))
 
     def resume(self, cookie: str, state: str) -> Attempt:
-        """The attempt that this browser began with this state."""
+        """Return the sign-in attempt in the browser's cookie. Raises SignInRefused unless `state` matches."""
         plain = self._providers.decrypt(self._providers.spec(), _ATTEMPT, cookie)
         attempt = None if plain is None else msgspec.json.decode(plain, type=Attempt)
         if attempt is None or not hmac.compare_digest(attempt.state.encode(), state.encode()):

@@ -230,7 +230,9 @@ def ceil_exact(quotient: Floats) -> Ints:
     distance = np.abs(bounded - nearest)
     result: Ints = np.ceil(bounded).astype(np.int64)
     close = np.flatnonzero((distance > 0) & (distance <= SNAP * np.maximum(nearest, 1.0)))  # snap candidates
-    snapped = close[(distance[close] <= _near(nearest[close])) & (nearest[close] > 0)]  # any load needs a replica
+    snapped = close[
+        (distance[close] <= _snap_tolerance(nearest[close])) & (nearest[close] > 0)
+    ]  # any load needs a replica
     result[snapped] = nearest[snapped].astype(np.int64)
     return result
 
@@ -244,7 +246,7 @@ def within_edges(quotient: Floats, current: Floats, lower: Floats, upper: Floats
     beyond = np.maximum(over, under)
     within: Bools = beyond <= 0
     close = np.flatnonzero((beyond > 0) & (beyond <= SNAP * current))
-    within[close] = beyond[close] <= _near(current[close])
+    within[close] = beyond[close] <= _snap_tolerance(current[close])
     return within
 
 
@@ -256,7 +258,7 @@ def near_of(whole: float) -> float:
     return SNAP * _UNITS[bisect_right(_UNITS, max(whole, 1)) - 1]
 
 
-def _near(whole: Floats) -> Floats:
-    """Vectorised `near_of`."""
+def _snap_tolerance(whole: Floats) -> Floats:
+    """Return how close a quotient must be to each whole number to snap to it: vectorised `near_of`."""
     near: Floats = SNAP * _DECADES[np.searchsorted(_DECADES, np.maximum(whole, 1.0), side="right") - 1]
     return near

@@ -15,9 +15,9 @@ Changes = Sequence[tuple[float, int]]  # (age in seconds, delta)
 def limited(behavior: Behavior, current: int, desired: int, changes: Changes) -> int:
     """Clamp `desired` to the rate limits. `changes` lists earlier (age in seconds, signed delta) pairs."""
     if desired > current:
-        return min(desired, max(current, _limit(behavior.up, current, changes, up=True)))
+        return min(desired, max(current, _furthest_allowed_count(behavior.up, current, changes, up=True)))
     if desired < current:
-        return max(desired, min(current, _limit(behavior.down, current, changes, up=False)))
+        return max(desired, min(current, _furthest_allowed_count(behavior.down, current, changes, up=False)))
     return current
 
 
@@ -27,7 +27,7 @@ def next_increase_s(behavior: Behavior, changes: Changes) -> float | None:
     return min((wait for wait in waits if wait > 0), default=None)
 
 
-def _limit(rules: Rules, current: int, changes: Changes, *, up: bool) -> int:
+def _furthest_allowed_count(rules: Rules, current: int, changes: Changes, *, up: bool) -> int:
     if rules.select is Select.DISABLED:
         return current
     allowed = [_by_policy(policy, current, changes, up=up) for policy in rules.policies]

@@ -39,5 +39,8 @@ class Reason(IntEnum):
 
     @property
     def code(self) -> str:
-        """The stable code in the API and metrics. Stops and overrides share `skip_override`; the message says which."""
+        """The reason's stable code in the API and metrics.
+
+        Stops and overrides share `skip_override`; the message distinguishes them.
+        """
         return {"SKIP_STOPPED": "skip_override", "BUSY": "waits_for_work"}.get(self.name, self.name.lower())

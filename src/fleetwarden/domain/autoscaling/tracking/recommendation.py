@@ -44,10 +44,10 @@ def recommendation_for(
     changes: Sequence[tuple[float, int]] = (),
     streak: tuple[str, int] = ("", 0),
 ) -> Recommendation:
-    """Evaluate one block.  A signal that is not in `signals` is missing.
+    """Return the recommended replica count for one scaling block.
 
-    `history`: earlier recommendations as (age in seconds, replicas); `changes`: earlier changes as (age in seconds,
-    delta), which `behavior` limits; `now` matters to schedules only.
+    A signal that is not in `signals` is missing. `history` has earlier recommendations as (age in seconds, replicas).
+    `changes` has earlier changes as (age in seconds, delta), which `behavior` limits. `now` matters to schedules only.
     """
     table = compile_blocks([("", block)])
     memory = new_memory(table)

@@ -58,13 +58,13 @@ class _Peak:
     __slots__ = ("_at", "_times", "_value", "_values", "_window_us")
 
     def __init__(self, times: list[Micros], window_us: Micros) -> None:
-        """`times` are the entries' ascending timestamps, maintained by the caller."""
+        """Create an empty window. The caller maintains `times`, the entries' ascending timestamps."""
         self._times, self._window_us = times, window_us
         self._values: list[int] = []
         self._value, self._at = -BIG, 0
 
     def at_least(self, value: int, now: Micros) -> int:
-        """The highest of this value and those in the window."""
+        """Return the maximum of `value` and the values in the window."""
         since = now - self._window_us
         if self._at <= since:
             if not self._window_us or not (known := self._values[bisect_right(self._times, since) :]):
@@ -163,7 +163,10 @@ class ScalarTracker:
         return int(self._table.floors(now)[0]) if self._scheduled else self._low
 
     def tick(self, seen: TickInput, now: Micros) -> tuple[int, int, Reason]:
-        """As `evaluate` for a table of just this block: desired, raw and reason."""
+        """Evaluate one tick, and return the desired count, the raw count and the reason.
+
+        The result equals that of `evaluate` for a table of just this block.
+        """
         found = self._recommend(seen)
         replicas, proposed, usable, has_new, _, missing, unqueried, _, _ = found
         stabilized = self._windowed(seen, found, now) if self._longest_us else proposed
@@ -192,7 +195,7 @@ class ScalarTracker:
         outside = current < low or current > self._high
         if self._behaved and current and not self._low <= current <= self._high:
             bounded = low if current < low else self._high
-        self._grow(direction, grows=direction > 0 or outside, measured=measured)
+        self._extend_streak(direction, grows=direction > 0 or outside, measured=measured)
         needed = 1 if outside else self._up_samples if direction > 0 else self._down_samples
         if self.count < needed:
             return current, replicas, Reason.STABILIZING
@@ -225,7 +228,7 @@ class ScalarTracker:
             return Reason.INACTIVE
         return Reason.DEADBAND if within else Reason.AT_TARGET
 
-    def _grow(self, direction: int, *, grows: bool, measured: list[bool] | None) -> None:
+    def _extend_streak(self, direction: int, *, grows: bool, measured: list[bool] | None) -> None:
         """Extend the streak in this direction, if the sample qualifies."""
         grows = grows or measured is None or all(measured)
         self.count = (self.count if direction == self.streak else 0) + grows
@@ -274,7 +277,7 @@ class ScalarTracker:
             quotient = total / target
             if self._sleeps and total <= self._activation:
                 count, near = 0, False
-            elif current and lowest <= quotient <= highest and self._within(quotient, current):
+            elif current and lowest <= quotient <= highest and self._is_within_tolerance(quotient, current):
                 count, near = current, True
             else:
                 count, near = _ceil(quotient), False
@@ -285,8 +288,8 @@ class ScalarTracker:
             proposed = max(proposed, count)
         return max(best, 0), max(proposed, 0), usable, has_new, used, missing, unqueried, within, mixed
 
-    def _within(self, quotient: float, current: int) -> bool:
-        """`within_edges` of one number."""
+    def _is_within_tolerance(self, quotient: float, current: int) -> bool:
+        """Whether the quotient is within the tolerance of the current count: scalar `within_edges`."""
         over, under = quotient - current * self._upper, current * self._lower - quotient
         return max(over, under) <= near_of(current)
 
@@ -346,7 +349,7 @@ class ScalarTracker:
 
 
 def _ceil(quotient: float) -> int:
-    """`ceil_exact` of one number that is 0 or more, or infinite."""
+    """Round up one number that is 0 or more, or infinite, as `ceil_exact` does."""
     if quotient >= BIG:
         return BIG
     nearest = round(quotient)

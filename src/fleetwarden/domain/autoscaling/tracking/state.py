@@ -103,7 +103,10 @@ class TrackingState:
     """
 
     def __init__(self, pairs: int, window_us: Ints) -> None:
-        """`window_us`: by row, its stabilization window, the longer one of both directions; 0 is none."""
+        """Create empty state for `pairs` signals and one row for each entry of `window_us`.
+
+        `window_us` has each row's stabilization window, the longer of both directions, or 0 for no window.
+        """
         rows, windowed = len(window_us), np.flatnonzero(window_us > 0)
         self.streak = np.zeros(rows, np.int8)
         self.count = np.zeros(rows, np.int64)
@@ -153,7 +156,7 @@ class TrackingState:
             del self._starts[0], self._times[0], self._high[0], self._low[0]
 
     def put_earlier(self, entries: Iterable[tuple[Micros, Mapping[int, int]]]) -> None:
-        """Recommendations from before the first tick: for each time (oldest first), counts by row."""
+        """Seed the windows with earlier recommendations, given as (time, counts by row), oldest first."""
         place = {int(row): number for number, row in enumerate(self.windowed)}
         for at, counts in entries:
             high = np.full(len(self.windowed), NOTHING_HIGH, np.int64)

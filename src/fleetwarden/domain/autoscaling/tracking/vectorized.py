@@ -61,10 +61,10 @@ def new_memory(table: BlockTable) -> TrackingState:
 
 
 def evaluate(table: BlockTable, seen: Seen, memory: TrackingState, now: Micros) -> Verdicts:
-    """Evaluate one tick.
+    """Evaluate one tick for all rows, and return their verdicts.
 
-    Rows with a preset `reason` keep it. An unusable sample resets its row's streak; one that was not queried or was
-    already used leaves it unchanged.
+    Rows with a preset `reason` keep it. An unusable sample resets its row's streak; a sample that was not queried or
+    was already used leaves the streak unchanged.
     """
     found = _recommend(table, seen)
     stabilized = _windowed(table, seen, memory, found, now)
@@ -164,11 +164,11 @@ def _decide(
     )
 
     warming = (table.warmup_us > seen.youngest_us) & found.mixed & (direction != 0)
-    _set(reason, evaluated & warming, Reason.WARMING)
-    _set(reason, evaluated & down & found.missing, Reason.BLOCKED_DOWN)
-    _set(reason, evaluated & down & found.unasked, Reason.NOT_ASKED)
+    _set_reason_if_open(reason, evaluated & warming, Reason.WARMING)
+    _set_reason_if_open(reason, evaluated & down & found.missing, Reason.BLOCKED_DOWN)
+    _set_reason_if_open(reason, evaluated & down & found.unasked, Reason.NOT_ASKED)
     waiting = (found.asked < found.count) & (found.asked == current) & (direction == 0) & (current < table.high)
-    _set(reason, waiting, Reason.NO_NEWS)  # a reused sample holds the count until its next update
+    _set_reason_if_open(reason, waiting, Reason.NO_NEWS)  # a reused sample holds the count until its next update
     counting = reason == OPEN
     grows = up | outside | all_measured  # scaling down needs every signal, or the fastest would dominate
     count = memory.count * (direction == memory.streak)
@@ -179,15 +179,15 @@ def _decide(
     np.less(count, 1, out=short, where=outside)
 
     still = counting & (direction == 0)
-    _set(reason, still & (current == table.high) & (held > table.high), Reason.AT_MAX)
-    _set(reason, still & (current == low) & (held < low), Reason.AT_MIN)
-    _set(reason, still & (held != found.asked), Reason.WINDOW)
-    _set(reason, still & (current == 0) & (found.count == 0) & (table.low == 0), Reason.INACTIVE)
-    _set(reason, still & found.within, Reason.DEADBAND)
-    _set(reason, still, Reason.AT_TARGET)
-    _set(reason, counting & short, Reason.STABILIZING)
-    _set(reason, up, Reason.SCALE_UP)
-    _set(reason, down, Reason.SCALE_DOWN)
+    _set_reason_if_open(reason, still & (current == table.high) & (held > table.high), Reason.AT_MAX)
+    _set_reason_if_open(reason, still & (current == low) & (held < low), Reason.AT_MIN)
+    _set_reason_if_open(reason, still & (held != found.asked), Reason.WINDOW)
+    _set_reason_if_open(reason, still & (current == 0) & (found.count == 0) & (table.low == 0), Reason.INACTIVE)
+    _set_reason_if_open(reason, still & found.within, Reason.DEADBAND)
+    _set_reason_if_open(reason, still, Reason.AT_TARGET)
+    _set_reason_if_open(reason, counting & short, Reason.STABILIZING)
+    _set_reason_if_open(reason, up, Reason.SCALE_UP)
+    _set_reason_if_open(reason, down, Reason.SCALE_DOWN)
 
     keeps = counting | _KEEPS[reason]
     forgets = ~keeps
@@ -213,7 +213,7 @@ def _decide(
         pressure=found.pressure,
         winner=np.where(found.usable, found.winner, -1),
     )
-    _afford(table, current, verdicts)
+    _cap_at_cost_ceiling(table, current, verdicts)
     return verdicts
 
 
@@ -237,17 +237,17 @@ def _into_bounds(
 def _skip_reasons(seen: Seen, found: _Recommended) -> np.ndarray[tuple[int, ...], np.dtype[np.uint8]]:
     """Return the skip reasons: preset ones, unusable service states and missing signals."""
     reason = seen.reason.copy()
-    _set(reason, seen.status == Words.UNOBSERVED, Reason.SKIP_UNOBSERVED)
-    _set(reason, seen.status == Words.UNKNOWN, Reason.SKIP_UNKNOWN)
-    _set(reason, seen.status == Words.DOWN, Reason.SKIP_DOWN)
-    _set(reason, ~found.news & found.again & ~found.missing, Reason.NO_NEWS)
-    _set(reason, ~found.usable & found.unasked & ~found.missing, Reason.NOT_ASKED)
-    _set(reason, ~found.news, Reason.SKIP_METRICS)
+    _set_reason_if_open(reason, seen.status == Words.UNOBSERVED, Reason.SKIP_UNOBSERVED)
+    _set_reason_if_open(reason, seen.status == Words.UNKNOWN, Reason.SKIP_UNKNOWN)
+    _set_reason_if_open(reason, seen.status == Words.DOWN, Reason.SKIP_DOWN)
+    _set_reason_if_open(reason, ~found.news & found.again & ~found.missing, Reason.NO_NEWS)
+    _set_reason_if_open(reason, ~found.usable & found.unasked & ~found.missing, Reason.NOT_ASKED)
+    _set_reason_if_open(reason, ~found.news, Reason.SKIP_METRICS)
     return reason
 
 
-def _set(reason: np.ndarray[tuple[int, ...], np.dtype[np.uint8]], where: Bools, what: Reason) -> None:
-    """Give this reason to the rows that have none yet."""
+def _set_reason_if_open(reason: np.ndarray[tuple[int, ...], np.dtype[np.uint8]], where: Bools, what: Reason) -> None:
+    """Set the reason of the selected rows that do not have a reason yet."""
     np.copyto(reason, np.uint8(what), where=where & (reason == OPEN))
 
 
@@ -261,8 +261,8 @@ def _go(table: BlockTable, rows: Ints, bounded: Ints, desired: Ints, *, up: bool
     desired[rows] = np.minimum(bounded[rows], current + step) if up else np.maximum(bounded[rows], current - step)
 
 
-def _afford(table: BlockTable, current: Ints, verdicts: Verdicts) -> None:
-    """Cap scale-ups at the cost ceiling. It never removes existing replicas."""
+def _cap_at_cost_ceiling(table: BlockTable, current: Ints, verdicts: Verdicts) -> None:
+    """Cap scale-ups at the cost ceiling, without removing existing replicas."""
     for row in np.flatnonzero(table.costed & (verdicts.reason == Reason.SCALE_UP)):
         cost = table.blocks[row].cost
         assert cost is not None

@@ -106,7 +106,7 @@ _NAMES = msgspec.json.Decoder(tuple[str, ...])
 
 
 @columns.reading("approval")
-def _approval(row: Row) -> ActionApproval:
+def _approval_from_row(row: Row) -> ActionApproval:
     (seq, status, _kind, _target, request, digest, decision_seq, reason, waives, created_at, expires_at, *rest) = row
     needed, votes, note, ended_at, superseded_by, warned_at, amendments = rest
     amended = _AMENDMENTS.decode(amendments)
@@ -173,30 +173,32 @@ class StoredApprovals:
         row = self._session.row(_GET_LOCKED if self._session.writable else _GET, seq=seq)
         if row is None:
             raise NotFound(f"there is no approval {show_id('A', seq)}")
-        return _approval(row)
+        return _approval_from_row(row)
 
     def open_of(self, target: str, kind: str | None = None) -> Sequence[ActionApproval]:
         if kind is None:
             rows = self._session.rows(_OPEN_OF, target=target)
         else:
             rows = self._session.rows(_OPEN_OF_KIND, target=target, kind=kind)
-        return [_approval(row) for row in rows]
+        return [_approval_from_row(row) for row in rows]
 
     def open_of_each(self, targets: Sequence[str]) -> Mapping[str, Sequence[ActionApproval]]:
         found: dict[str, list[ActionApproval]] = {}
-        for approval in map(_approval, sorted(self._session.rows(_OPEN_OF_EACH, targets=self._session.array(targets)))):
+        for approval in map(
+            _approval_from_row, sorted(self._session.rows(_OPEN_OF_EACH, targets=self._session.array(targets)))
+        ):
             found.setdefault(approval.request.target, []).append(approval)
         return found
 
     def rejected(self, targets: Sequence[str], since: Micros) -> Sequence[ActionApproval]:
         rows = self._session.rows(_REJECTED_OF, targets=self._session.array(sorted(targets)), since=since)
-        return [_approval(row) for row in rows]
+        return [_approval_from_row(row) for row in rows]
 
     def in_state(self, *states: ApprovalState) -> Sequence[ActionApproval]:
         ended = [state.value for state in states if state not in OPEN_APPROVALS]
         if ended:
             raise Refused(f"in_state is for open approvals, not {', '.join(ended)}", hint="page through list")
-        return [_approval(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
+        return [_approval_from_row(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
 
     def vote(self, seq: int, vote: Vote) -> ActionApproval:
         """Record a vote at the store's time. Votes at or after expiry are refused."""
@@ -222,7 +224,7 @@ class StoredApprovals:
         ledger.enter(self._session, "votes", {"seq": written[0][0], **values})
         votes = (*self._stored_votes(seq)[0], msgspec.structs.replace(vote, at=self._session.now()))
         rows = self._session.change(_VOTE, of=seq, votes=document("approval.votes", votes))
-        return _approval(self._moved(rows, approval))
+        return _approval_from_row(self._moved(rows, approval))
 
     def amend(
         self,
@@ -243,7 +245,9 @@ class StoredApprovals:
             tokens={**before.tokens, str(len(cast) - 1): token} if token else before.tokens,
             blast=blast or before.blast,
         )
-        return _approval(self._session.change(_AMEND, of=seq, amendments=document("approval.amendments", after))[0])
+        return _approval_from_row(
+            self._session.change(_AMEND, of=seq, amendments=document("approval.amendments", after))[0]
+        )
 
     def _stored_votes(self, seq: int) -> tuple[Sequence[Vote], _Amendments]:
         """Every vote that was cast, withdrawn or not, and the amendments."""
@@ -252,7 +256,10 @@ class StoredApprovals:
 
     @staticmethod
     def _refuse_second_vote(approval: ActionApproval, vote: Vote) -> None:
-        """The approval's row is locked, so no other vote can arrive meanwhile."""
+        """Raise Conflict if this person has already voted.
+
+        The approval's row is locked, so no other vote can arrive meanwhile.
+        """
         if any(earlier.by == vote.by for earlier in approval.votes):
             raise Conflict(f"{vote.by} has voted on {approval.id} already", code="already_voted")
 
@@ -297,11 +304,11 @@ class StoredApprovals:
         rows = self._session.change(_WARNED, of=seq, now=self._session.now())
         if not rows:
             raise IllegalMove(f"{show_id('A', seq)} is no longer pending")
-        return _approval(rows[0])
+        return _approval_from_row(rows[0])
 
     def list(self, page: Page) -> Sequence[ActionApproval]:
         statement, values = _LISTING.ask(page)
-        return [_approval(row) for row in self._session.rows(statement, **values)]
+        return [_approval_from_row(row) for row in self._session.rows(statement, **values)]
 
     def count(self, status: ApprovalState) -> int:
         [(number,)] = self._session.rows(_COUNT, status=status.value)
@@ -309,7 +316,7 @@ class StoredApprovals:
 
     def _entered(self, row: Row) -> ActionApproval:
         """Record a state change as a ledger event, since the row itself is mutable, and return the approval."""
-        moved = _approval(row)
+        moved = _approval_from_row(row)
         event = {
             "status": moved.status.value,
             "note": moved.note,

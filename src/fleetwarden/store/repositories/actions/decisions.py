@@ -69,15 +69,16 @@ def _counted(account: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
 
 
 def _accounts(accounts: Accounts) -> dict[str, Any]:
-    """The parameters of `_counted`."""
+    """Return the bind parameters of the `_counted` condition for these accounts."""
     names = accounts or ("",)
     return {"all_accounts": int(accounts is None), "first": names[0], "last": names[-1]}
 
 
-def _uses(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[Any], sa.Select[Any]]:
-    """Both kinds of uses after `since`: allowed decisions at their own time, executed grants at commit 1.
+def _budget_use_queries(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[Any], sa.Select[Any]]:
+    """Build the queries for budget uses after `since`: allowed decisions, and executed grants.
 
-    A decision does not count once its action is abandoned, nor a charge while its action has not begun.
+    A decision counts at its own time, and a grant at commit 1. A decision does not count once its action is abandoned,
+    nor a charge while its action has not begun.
     """
     abandoned = sa.exists().where(_O.c.decision_seq == _D.c.seq, _O.c.state == sa.literal_column("'abandoned'"))
     live = sa.exists().where(_O.c.decision_seq == _D.c.seq, _O.c.state != sa.literal_column("'abandoned'"))
@@ -107,14 +108,14 @@ def _uses(*, of_target: bool, given_back_too: bool = False) -> tuple[sa.Select[A
 
 
 def _uses_of_target() -> Statement:
-    allowed, granted = (part.subquery() for part in _uses(of_target=True))
+    allowed, granted = (part.subquery() for part in _budget_use_queries(of_target=True))
     both = sa.union_all(sa.select(*allowed.c), sa.select(*granted.c)).subquery("uses")
     newest = both.c.at.desc(), both.c.decision_seq.desc()
     return Statement(sa.select(*both.c).order_by(*newest).limit(param("limit")))
 
 
 def _uses_of_kind() -> Statement:
-    both = sa.union_all(*_uses(of_target=False)).subquery("uses")
+    both = sa.union_all(*_budget_use_queries(of_target=False)).subquery("uses")
     return Statement(sa.select(*both.c).order_by(both.c.at.desc(), both.c.decision_seq.desc()))
 
 
@@ -122,14 +123,14 @@ def _uses_counted() -> Statement:
     """Count uses from the indexes alone, which includes abandoned ones."""
     allowed, granted = (
         part.with_only_columns(sa.func.count()).scalar_subquery()
-        for part in _uses(of_target=False, given_back_too=True)
+        for part in _budget_use_queries(of_target=False, given_back_too=True)
     )
     return Statement(sa.select(allowed + granted))
 
 
 def _uses_of_each_target() -> Statement:
     target = each_of("targets")
-    parts = (part.subquery() for part in _uses(of_target=False))
+    parts = (part.subquery() for part in _budget_use_queries(of_target=False))
     filtered = [sa.select(*part.c).where(part.c.target.in_(sa.select(target.c.value))) for part in parts]
     both = sa.union_all(*filtered).subquery("uses")
     newest = both.c.at.desc(), both.c.decision_seq.desc()
@@ -142,8 +143,11 @@ def _uses_of_each_target() -> Statement:
     )
 
 
-def _results() -> Statement:
-    """A queued decision's action is the latest one of its approval."""
+def _results_query() -> Statement:
+    """Build the query for decisions with their approvals, actions and watches.
+
+    A queued decision's action is the latest action of its approval.
+    """
     approvals, votes, watches, latest = schema.approvals, schema.votes, schema.deploy_watches, _O.alias("latest")
     approved_at = sa.select(sa.func.max(votes.c.at)).where(
         votes.c.approval_seq == _D.c.approval_seq, votes.c.decision == sa.literal_column("'approved'")
@@ -163,7 +167,7 @@ def _results() -> Statement:
     )
 
 
-_RESULTS = _results()
+_RESULTS = _results_query()
 _LATEST_BY_TARGET = _latest_by_target()
 _LINK_APPROVAL = _link("approval_seq")
 _LINK_ACTION = _link("action_seq")
@@ -176,7 +180,7 @@ _WAIVES = msgspec.json.Decoder(tuple[str, ...])
 
 
 @columns.reading("decision")
-def _decision(row: Row) -> ActionDecision:
+def _decision_from_row(row: Row) -> ActionDecision:
     (seq, at, _kind, _target, _source, _key, _dry_run, request, request_digest, verdict, code, reason, rule, *rest) = (
         row
     )
@@ -278,26 +282,26 @@ class StoredDecisions:
         row = self._session.row(_GET, seq=seq)
         if row is None:
             raise NotFound(f"there is no decision {show_id('D', seq)}")
-        return _decision(row)
+        return _decision_from_row(row)
 
     def by_key(self, key: str) -> ActionDecision | None:
         row = self._session.row(_BY_KEY, key=key)
-        return None if row is None else _decision(row)
+        return None if row is None else _decision_from_row(row)
 
     def by_keys(self, keys: Sequence[str]) -> Mapping[str, ActionDecision]:
         newest_first = sorted(self._session.rows(_BY_KEYS, keys=self._session.array(keys)), reverse=True)
-        return {decision.request.key: decision for decision in map(_decision, newest_first)}
+        return {decision.request.key: decision for decision in map(_decision_from_row, newest_first)}
 
     def latest(self, kind: str, target: str, source: str | None = None) -> ActionDecision | None:
         if source is None:
             row = self._session.row(_LATEST, kind=kind, target=target)
         else:
             row = self._session.row(_LATEST_OF_SOURCE, kind=kind, target=target, source=source)
-        return None if row is None else _decision(row)
+        return None if row is None else _decision_from_row(row)
 
     def latest_by_target(self, targets: Sequence[str]) -> Mapping[str, ActionDecision]:
         rows = self._session.rows(_LATEST_BY_TARGET, targets=self._session.array(targets))
-        found = map(_decision, rows)
+        found = map(_decision_from_row, rows)
         return {decision.request.target: decision for decision in found}
 
     def uses(
@@ -341,7 +345,7 @@ class StoredDecisions:
     def results(self, after: int, upto: int, *, limit: int) -> Sequence[DecisionResult]:
         return [
             DecisionResult(
-                decision=_decision(row[4:]),
+                decision=_decision_from_row(row[4:]),
                 approval=row[0] or "",
                 approved_at=row[1],
                 action=row[2] or "",
@@ -351,7 +355,9 @@ class StoredDecisions:
         ]
 
     def denials_of(self, account: str, since: Micros, *, limit: int) -> Sequence[ActionDecision]:
-        return [_decision(row) for row in self._session.rows(_DENIALS, account=account, since=since, limit=limit)]
+        return [
+            _decision_from_row(row) for row in self._session.rows(_DENIALS, account=account, since=since, limit=limit)
+        ]
 
     def targets_at_most(self, kind: str, since: Micros, *, dry_run: bool) -> int:
         [(count,)] = self._session.rows(_USES_COUNTED, kind=kind, since=since, dry_run=int(dry_run))
@@ -359,4 +365,4 @@ class StoredDecisions:
 
     def list(self, page: Page) -> Sequence[ActionDecision]:
         statement, values = _LISTING.ask(page)
-        return [_decision(row) for row in self._session.rows(statement, **values)]
+        return [_decision_from_row(row) for row in self._session.rows(statement, **values)]

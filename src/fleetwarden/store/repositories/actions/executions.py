@@ -50,7 +50,7 @@ def _latest_by_target() -> Statement:
     return Statement(sa.select(*_E.c).select_from(target.join(_E, _E.c.seq == seq.scalar_subquery())))
 
 
-def _missing() -> Statement:
+def _missing_executions_query() -> Statement:
     state = sa.case(
         *((_O.c.state == sa.literal_column(f"'{end}'"), sa.literal_column(f"'{row}'")) for end, row in _ENDS.items())
     )
@@ -78,13 +78,13 @@ def _missing() -> Statement:
 
 
 _LATEST_BY_TARGET = _latest_by_target()
-_MISSING = _missing()
+_MISSING = _missing_executions_query()
 _REQUEST = msgspec.json.Decoder(ActionRequest)
 _OUTCOME = msgspec.json.Decoder(Outcome)
 
 
 @columns.reading("execution")
-def _execution(row: Row) -> ActionExecution:
+def _execution_from_row(row: Row) -> ActionExecution:
     (seq, action_seq, decision_seq, at, kind, target, source, state, ok, dry_run, code, detail, *rest) = row
     started_at, finished_at, evidence = rest
     return ActionExecution(
@@ -107,7 +107,7 @@ def _execution(row: Row) -> ActionExecution:
 
 
 @columns.reading("outbox record")
-def _from_record(row: Row) -> ExecutionDraft:
+def _draft_from_outbox_row(row: Row) -> ExecutionDraft:
     """Reconstruct the row that commit 2 would have written, dated at commit 2 (never before its evidence)."""
     seq, decision_seq, state, request, started_at, finished_at, outcome = row
     action_request, action_outcome = _REQUEST.decode(request), _OUTCOME.decode(outcome)
@@ -156,26 +156,26 @@ class StoredExecutions:
         }
         for (seq,) in self._session.change(_INSERT, **values):  # none if the row is there already
             ledger.enter(self._session, "executions", {"seq": seq, **values})
-            return _execution((seq, *values.values()))
+            return _execution_from_row((seq, *values.values()))
         return next(row for row in self.of_action(draft.action_seq) if row.state is draft.state)
 
     def rebuild(self, targets: Iterable[str], since: Micros) -> int:
         rows = self._session.rows(_MISSING, targets=self._session.array(sorted(set(targets))), since=since)
-        missing = [_from_record(row) for row in rows]
+        missing = [_draft_from_outbox_row(row) for row in rows]
         for draft in missing:
             self.append(draft)
         return len(missing)
 
     def of_action(self, action_seq: int) -> Sequence[ActionExecution]:
-        return [_execution(row) for row in self._session.rows(_OF_ACTION, action_seq=action_seq)]
+        return [_execution_from_row(row) for row in self._session.rows(_OF_ACTION, action_seq=action_seq)]
 
     def latest_of_target(self, target: str) -> ActionExecution | None:
         row = self._session.row(_LATEST, target=target)
-        return None if row is None else _execution(row)
+        return None if row is None else _execution_from_row(row)
 
     def latest_by_target(self, targets: Sequence[str]) -> Mapping[str, ActionExecution]:
         rows = self._session.rows(_LATEST_BY_TARGET, targets=self._session.array(targets))
-        found = map(_execution, rows)
+        found = map(_execution_from_row, rows)
         return {execution.target: execution for execution in found}
 
     def failing(self, targets: Sequence[str], since: Micros) -> Sequence[Streak]:
@@ -183,4 +183,4 @@ class StoredExecutions:
 
     def list(self, page: Page) -> Sequence[ActionExecution]:
         statement, values = _LISTING.ask(page)
-        return [_execution(row) for row in self._session.rows(statement, **values)]
+        return [_execution_from_row(row) for row in self._session.rows(statement, **values)]

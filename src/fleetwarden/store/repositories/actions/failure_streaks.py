@@ -22,8 +22,8 @@ def _is(column: sa.ColumnElement[str], value: str) -> sa.ColumnElement[bool]:
     return column == sa.literal_column(f"'{value}'")
 
 
-def _digest_of(watch: sa.FromClause) -> sa.ScalarSelect[str]:
-    """Of the watched request. With a join in its place, PostgreSQL would scan the outbox."""
+def _watched_request_digest(watch: sa.FromClause) -> sa.ScalarSelect[str]:
+    """Select the watched request's digest by a subquery; with a join, PostgreSQL would scan the outbox."""
     record = schema.outbox.alias()
     return (
         sa.select(record.c.request_digest).where(record.c.seq == watch.c.action_seq).correlate(watch).scalar_subquery()
@@ -31,12 +31,15 @@ def _digest_of(watch: sa.FromClause) -> sa.ScalarSelect[str]:
 
 
 def _has_no_params(record: sa.FromClause) -> sa.ColumnElement[bool]:
-    """A request is stored as canonical JSON, so a search of its text works on both databases."""
+    """Build the condition that a record's request has no params.
+
+    A request is stored as canonical JSON, so a search of its text works on both databases.
+    """
     empty: sa.ColumnElement[str] = sa.literal_column("""'"params":{},"reason":'""")
     return sa.func.replace(record.c.request, empty, sa.literal_column("''")) != record.c.request
 
 
-def _rows() -> Statement:
+def _failures_query() -> Statement:
     target = each_of("targets")
     bad, record = schema.executions.alias("bad"), schema.outbox.alias("asked")
     good, done = schema.executions.alias("good"), schema.outbox.alias("done")
@@ -47,7 +50,7 @@ def _rows() -> Statement:
         later.c.service == seen.c.service,
         later.c.seq > seen.c.seq,
         later.c.started < seen.c.deadline,
-        _digest_of(later) == _digest_of(seen),
+        _watched_request_digest(later) == _watched_request_digest(seen),
         _is(later.c.source, "reconciler"),
     )
     in_vain = sa.or_(_is(seen.c.status, "failed"), sa.and_(_is(seen.c.status, "replaced"), repeated))
@@ -105,7 +108,7 @@ def _rows() -> Statement:
     )
 
 
-_ROWS = _rows()
+_ROWS = _failures_query()
 
 
 def failing(session: Session, targets: Sequence[str], since: Micros) -> list[Streak]:

@@ -46,7 +46,7 @@ _LISTING = Listing(_F, at="at")
 
 
 @columns.reading("freeze")
-def _freeze(row: Row) -> Freeze:
+def _freeze_from_row(row: Row) -> Freeze:
     seq, scope, value, owner, reason, at, until, lifted_at, lifted_by, told_at = row
     return Freeze(
         seq=seq,
@@ -83,29 +83,29 @@ class StoredFreezes:
             lifted_by="",
             told_at=None,
         )
-        return _freeze(row)
+        return _freeze_from_row(row)
 
     def lift(self, seq: int, by: str) -> Freeze:
         rows = self._session.change(_LIFT, of=seq, now=self._session.now(), by=text("freeze.lifted_by", by))
         if rows:
-            return _freeze(rows[0])
+            return _freeze_from_row(rows[0])
         there = self._session.row(_GET, seq=seq)
         if there is None:
             raise NotFound(f"there is no freeze {show_id('F', seq)}")
-        raise Conflict(f"freeze {show_id('F', seq)} was lifted by {_freeze(there).lifted_by} already")
+        raise Conflict(f"freeze {show_id('F', seq)} was lifted by {_freeze_from_row(there).lifted_by} already")
 
     def active(self) -> Sequence[Freeze]:
-        return [_freeze(row) for row in self._session.rows(_ACTIVE, now=self._session.now())]
+        return [_freeze_from_row(row) for row in self._session.rows(_ACTIVE, now=self._session.now())]
 
     def ended(self) -> Sequence[Freeze]:
-        return [_freeze(row) for row in self._session.rows(_ENDED, now=self._session.now())]
+        return [_freeze_from_row(row) for row in self._session.rows(_ENDED, now=self._session.now())]
 
     def record_expiry(self, seq: int) -> Freeze:
         rows = self._session.change(_TELL, of=seq, now=self._session.now())
         if not rows:
             raise Conflict(f"freeze {show_id('F', seq)} has not expired, or its expiry is already recorded")
-        return _freeze(rows[0])
+        return _freeze_from_row(rows[0])
 
     def list(self, page: Page) -> Sequence[Freeze]:
         statement, values = _LISTING.ask(page)
-        return [_freeze(row) for row in self._session.rows(statement, **values)]
+        return [_freeze_from_row(row) for row in self._session.rows(statement, **values)]

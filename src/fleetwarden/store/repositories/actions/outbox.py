@@ -63,7 +63,10 @@ _APPROVAL_STATUS = Statement(sa.select(_A.c.status).where(_A.c.seq == param("app
 
 
 def _open_of_each() -> Statement:
-    """One search for each target: SQLite would run a plain join over every open record instead."""
+    """Build the query for each target's open record.
+
+    It searches once per target, since SQLite would run a plain join over every open record.
+    """
     target, found = each_of("targets"), _O.alias("found")
     seq = sa.select(found.c.seq).where(
         found.c.target == target.c.value, one_of(found.c.state, *OPEN_RECORDS), found.c.idle == _ZERO
@@ -82,8 +85,8 @@ def _last_called_of_each() -> Statement:
     return Statement(_ALL.select_from(target.join(_O, _O.c.seq == seq.scalar_subquery())))
 
 
-def _swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> Statement:
-    """The compare-and-swap that sets these columns, from parameters of their names or to literals."""
+def _compare_and_swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> Statement:
+    """Build a compare-and-swap that sets the `assigned` columns from parameters and `fixed` to literals."""
     values = {name: sa.bindparam(name, type_=_O.c[name].type) for name in assigned}
     literals: dict[str, sa.ColumnElement[str]] = {
         name: sa.literal_column(f"'{value}'") for name, value in fixed.items()
@@ -94,7 +97,7 @@ def _swap(*assigned: str, came_from: sa.ColumnElement[bool], **fixed: str) -> St
 
 _OPEN_OF_EACH = _open_of_each()
 _LAST_CALLED_OF_EACH = _last_called_of_each()
-_START = _swap(
+_START = _compare_and_swap(
     "request",
     "fence",
     "started_at",
@@ -104,10 +107,10 @@ _START = _swap(
     came_from=_O.c.state == sa.literal_column("'prepared'"),
     state="running",
 )
-_FINISH = _swap(
+_FINISH = _compare_and_swap(
     "state", "outcome", "finished_at", "settled_by", "note", came_from=_O.c.state == param("came_from", str)
 )
-_UNFENCE = _swap(
+_UNFENCE = _compare_and_swap(
     "fence",
     "started_at",
     "horizon_at",
@@ -115,9 +118,13 @@ _UNFENCE = _swap(
     came_from=_O.c.state == sa.literal_column("'running'"),
     state="prepared",
 )
-_ROLL = _swap("rollout", "idle", "fence", "horizon_at", came_from=_O.c.state == sa.literal_column("'running'"))
-_SHORTEN = _swap("horizon_at", came_from=_O.c.horizon_at > param("to"))
-_ABANDON = _swap("finished_at", "note", came_from=_O.c.state == sa.literal_column("'prepared'"), state="abandoned")
+_ROLL = _compare_and_swap(
+    "rollout", "idle", "fence", "horizon_at", came_from=_O.c.state == sa.literal_column("'running'")
+)
+_SHORTEN = _compare_and_swap("horizon_at", came_from=_O.c.horizon_at > param("to"))
+_ABANDON = _compare_and_swap(
+    "finished_at", "note", came_from=_O.c.state == sa.literal_column("'prepared'"), state="abandoned"
+)
 _LISTING = Listing(_O, at="prepared_at", target="target", kind="kind", state="state")
 
 _REQUEST = msgspec.json.Decoder(ActionRequest)
@@ -127,7 +134,7 @@ _ROLLOUT = msgspec.json.Decoder(Rollout)
 
 
 @columns.reading("outbox record")
-def _record(row: Row) -> OutboxRecord:
+def _record_from_row(row: Row) -> OutboxRecord:
     (seq, key, state, _kind, _target, _dry_run, request, request_digest, decision_seq, approval_seq, *rest) = row
     policy_digest, host, prepared_at, expires_at, fence, started_at, horizon_at, final, by_person, *end = rest
     finished_at, outcome, settled_by, note, rollout, idle = end
@@ -194,7 +201,7 @@ class StoredOutbox:
         }
         for _ in range(_PREPARE_ATTEMPTS_MAX):
             if written := self._session.insert(_INSERT, **values):
-                return _record(written)
+                return _record_from_row(written)
             existing = self._in_the_way(draft, digest)
             if existing is not None:
                 return existing
@@ -230,7 +237,7 @@ class StoredOutbox:
 
     def lock(self, seqs: Sequence[int]) -> None:
         rows = self._session.change(_LOCK, seqs=self._session.array([str(seq) for seq in seqs]))
-        self._locked.update((record.seq, record) for record in map(_record, rows))
+        self._locked.update((record.seq, record) for record in map(_record_from_row, rows))
 
     def by_key(self, key: str) -> OutboxRecord | None:
         return self._first(_LIVE_BY_KEY, key=key) or self._first(_ABANDONED_BY_KEY, key=key)
@@ -243,27 +250,27 @@ class StoredOutbox:
 
     def open_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
         rows = self._session.rows(_OPEN_OF_EACH, targets=self._session.array(targets))
-        return {record.request.target: record for record in map(_record, rows)}
+        return {record.request.target: record for record in map(_record_from_row, rows)}
 
     def in_state(self, *states: OutboxState) -> Sequence[OutboxRecord]:
         ended = [state.value for state in states if state not in OPEN_RECORDS]
         if ended:
             raise Refused(f"in_state is for open records, not {', '.join(ended)}", hint="page through list")
-        return [_record(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
+        return [_record_from_row(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
 
     def prepared(self, host: str, *, after: int, limit: int) -> Sequence[OutboxRecord]:
         rows = self._session.rows(_PREPARED_ON if host else _PREPARED, host=host, after=after, limit=limit)
-        return [_record(row) for row in rows]
+        return [_record_from_row(row) for row in rows]
 
     def lapsed(self) -> Sequence[OutboxRecord]:
-        return [_record(row) for row in self._session.rows(_LAPSED, now=self._session.now())]
+        return [_record_from_row(row) for row in self._session.rows(_LAPSED, now=self._session.now())]
 
     def last_called(self, target: str) -> OutboxRecord | None:
         return self._first(_LAST_CALLED, target=target)
 
     def last_called_of_each(self, targets: Sequence[str]) -> Mapping[str, OutboxRecord]:
         rows = self._session.rows(_LAST_CALLED_OF_EACH, targets=self._session.array(targets))
-        return {record.request.target: record for record in map(_record, rows)}
+        return {record.request.target: record for record in map(_record_from_row, rows)}
 
     def start(
         self,
@@ -328,7 +335,7 @@ class StoredOutbox:
         return self._entered(self._swapped(swapped, seq, OutboxState.RUNNING, OutboxState.PREPARED), None)
 
     def rollouts(self) -> Sequence[OutboxRecord]:
-        return sorted(map(_record, self._session.rows(_ROLLOUTS)), key=lambda record: record.seq)
+        return sorted(map(_record_from_row, self._session.rows(_ROLLOUTS)), key=lambda record: record.seq)
 
     def rollout_of(self, target: str) -> OutboxRecord | None:
         return self._first(_ROLLOUT_OF, target=target)
@@ -369,17 +376,17 @@ class StoredOutbox:
 
     def list(self, page: Page) -> Sequence[OutboxRecord]:
         statement, values = _LISTING.ask(page)
-        return [_record(row) for row in self._session.rows(statement, **values)]
+        return [_record_from_row(row) for row in self._session.rows(statement, **values)]
 
     def _first(self, statement: Statement, **values: int | str) -> OutboxRecord | None:
         row = self._session.row(statement, **values)
-        return None if row is None else _record(row)
+        return None if row is None else _record_from_row(row)
 
     def _swapped(self, rows: Sequence[Row], seq: int, came_from: OutboxState, to: OutboxState) -> OutboxRecord:
         """Return the updated record, or raise with the reason why the swap failed."""
         self._locked.pop(seq, None)
         if rows:
-            return _record(rows[0])
+            return _record_from_row(rows[0])
         self._refuse_move(self.get(seq), came_from, to)
         raise IllegalMove(f"{show_id('X', seq)} moved while it was being moved")
 

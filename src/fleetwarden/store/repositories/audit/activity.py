@@ -49,7 +49,7 @@ def _newest_before(name: Table) -> Statement:
 
 
 @cache
-def _scan(name: Table, filters: frozenset[str]) -> Statement:
+def _scan_query(name: Table, filters: frozenset[str]) -> Statement:
     columns = _TABLES[name]
     table = columns.table
 
@@ -81,8 +81,8 @@ def _scan(name: Table, filters: frozenset[str]) -> Statement:
     return Statement(query.order_by(table.c.seq.desc()).limit(param("limit")))
 
 
-def _pattern(column: str, person: str) -> str:
-    """The LIKE pattern for a name that begins with this text."""
+def _person_like_pattern(column: str, person: str) -> str:
+    """Return the LIKE pattern for a name that begins with `person`."""
     written = json.dumps(person, ensure_ascii=False)[1:-1] if column == _REQUEST else person
     escaped = re.sub("[!%_]", r"!\g<0>", written)
     return f'%"requested_by":"{escaped}%' if column == _REQUEST else f"{escaped}%"
@@ -95,27 +95,30 @@ class StoredActivity:
         self._session = session
 
     def position(self, table: Table, at: Micros | None) -> int:
-        low, high = 0, self._before(table, 2**62)[0] + 1
+        low, high = 0, self._row_before(table, 2**62)[0] + 1
         while at is not None and high - low > 1:  # a binary search, since no index has the times
             middle = (low + high) // 2
-            seq, written_at = self._before(table, middle + 1)
+            seq, written_at = self._row_before(table, middle + 1)
             low, high = (middle, high) if not seq or written_at < at else (low, middle)
         return high
 
     def scan(self, selection: Selection, before: int, limit: int) -> Scanned:
         if selection.person and not _TABLES[selection.table].person:
             return Scanned()
-        values = self._values(selection)
+        values = self._filter_params(selection)
         is_indexed = bool(values.keys() & {"target", "topic"}) and not selection.person
         first = 0 if is_indexed else max(0, before - ROWS_MAX)
-        statement = _scan(selection.table, frozenset(values))
+        statement = _scan_query(selection.table, frozenset(values))
         found = self._session.rows(statement, before=before, first=first, limit=limit, **values)
         rows = [(seq, at) for seq, at in found]
-        seq, at = self._before(selection.table, rows[-1][0] if len(rows) == limit else first)
+        seq, at = self._row_before(selection.table, rows[-1][0] if len(rows) == limit else first)
         return Scanned(rows=rows, rest=seq + 1 if seq else 0, horizon=at)
 
-    def _values(self, selection: Selection) -> dict[str, Any]:
-        """The parameters of the filters that are set. A single target or topic has one that an index serves."""
+    def _filter_params(self, selection: Selection) -> dict[str, Any]:
+        """Return the bind parameters of the filters that are set.
+
+        A single target or topic gets its own parameter, so that an index can serve the query.
+        """
         lists = {name: getattr(selection, name) for name in ("targets", "kinds", "other_than", "states")}
         values: dict[str, Any] = {}
         if len(selection.targets) == 1:
@@ -123,12 +126,12 @@ class StoredActivity:
         elif selection.table is Table.JOURNAL and len(selection.kinds) == 1:
             [values["topic"]] = lists.pop("kinds")
         if selection.person:
-            values["person"] = _pattern(_TABLES[selection.table].person, selection.person)
+            values["person"] = _person_like_pattern(_TABLES[selection.table].person, selection.person)
         if selection.person and selection.table is Table.ACTIONS:
-            values["voter"] = _pattern("person", selection.person)
+            values["voter"] = _person_like_pattern("person", selection.person)
         return values | {name: self._session.array(texts) for name, texts in lists.items() if texts}
 
-    def _before(self, table: Table, seq: int) -> tuple[int, Micros]:
+    def _row_before(self, table: Table, seq: int) -> tuple[int, Micros]:
         """The seq and time of the newest row before this seq, or zeros."""
         row = self._session.row(_newest_before(table), before=seq, limit=1)
         return (0, 0) if row is None else (row[0], row[1])

@@ -29,7 +29,7 @@ _LISTING = Listing(_J, at="at", target="subject", kind="topic")
 
 
 @columns.reading("journal entry")
-def _entry(row: Row) -> JournalEntry:
+def _entry_from_row(row: Row) -> JournalEntry:
     seq, at, topic, actor, subject, severity, summary, detail, xact = row
     return JournalEntry(
         seq=seq,
@@ -71,7 +71,7 @@ class StoredJournal:
         }
         [(seq, xact)] = self._session.change(_INSERT, **values)
         ledger.enter(self._session, "journal", {"seq": seq, **values})
-        return _entry((seq, *values.values(), xact))
+        return _entry_from_row((seq, *values.values(), xact))
 
     def notify(self, notice: Notice, *, topic: str = "notice") -> str:
         detail, cause = notice.detail() if topic == "notice" else notice.facts, notice.reason.args.get("cause")
@@ -89,8 +89,8 @@ class StoredJournal:
 
     def list(self, page: Page) -> Sequence[JournalEntry]:
         statement, values = _LISTING.ask(page)
-        return [_entry(row) for row in self._session.rows(statement, **values)]
+        return [_entry_from_row(row) for row in self._session.rows(statement, **values)]
 
     def after(self, mark: FeedMark, *, topic: str, limit: int) -> Sequence[JournalEntry]:
         behind = {"after_xact": mark.xact, "after_seq": mark.seq}
-        return [_entry(row) for row in self._session.rows(_AFTER, **behind, topic=topic, limit=limit)]
+        return [_entry_from_row(row) for row in self._session.rows(_AFTER, **behind, topic=topic, limit=limit)]

@@ -89,7 +89,7 @@ def _position() -> Statement:
     )
 
 
-def _joined(kind: str, table: sa.Table) -> sa.Select[Any]:
+def _select_entries_with_rows(kind: str, table: sa.Table) -> sa.Select[Any]:
     content = [table.c[name].label(f"row_{name}") for name in SEALED[kind]]
     joined = _L.outerjoin(table, table.c.seq == _L.c.ref)
     chosen = sa.select(_L.c.position, _L.c.seq, _L.c.ref, _L.c.digest, *content).select_from(joined)
@@ -97,7 +97,7 @@ def _joined(kind: str, table: sa.Table) -> sa.Select[Any]:
     return chosen.where(of_kind == sa.literal_column(f"'{kind}'"))
 
 
-def _unchained(kind: str, table: sa.Table) -> Statement:
+def _unchained_rows_query(kind: str, table: sa.Table) -> Statement:
     batch = sa.select(table.c.seq).where(table.c.seq > param("after")).order_by(table.c.seq).limit(param("limit"))
     rows = batch.subquery("rows")
     entered = _L.c.kind == sa.literal_column(f"'{kind}'")
@@ -116,12 +116,14 @@ def _seqs(unsealed: sa.ColumnElement[bool]) -> Statement:
 
 _POSITION = _position()
 _ENTRIES = {
-    kind: Statement(_joined(kind, table).where(_L.c.position > param("after"), _L.c.position <= param("upto")))
+    kind: Statement(
+        _select_entries_with_rows(kind, table).where(_L.c.position > param("after"), _L.c.position <= param("upto"))
+    )
     for kind, table in _TABLES.items()
 }
 _TAIL = {
     kind: Statement(
-        _joined(kind, table)
+        _select_entries_with_rows(kind, table)
         .where(_L.c.seq > param("after"), _L.c.seq <= param("upto"))
         .where(sa.or_(_OPEN, _L.c.position > param("sealed_to")))
     )
@@ -134,7 +136,7 @@ _UNKNOWN = Statement(
     .where(_L.c.kind.not_in([sa.literal_column(f"'{kind}'") for kind in CHANGING]))
     .where(_L.c.position > param("after"), _L.c.position <= param("upto"))
 )
-_UNCHAINED = {kind: _unchained(kind, table) for kind, table in _TABLES.items()}
+_UNCHAINED = {kind: _unchained_rows_query(kind, table) for kind, table in _TABLES.items()}
 
 
 def enter(session: Session, table: str, row: Mapping[str, Any]) -> None:

@@ -41,13 +41,13 @@ def _unreferenced(seq: sa.ColumnElement[int], *references: sa.Column[Any]) -> Co
 
 
 def _superseded(table: sa.FromClause, *same: str) -> Condition:
-    """A later row has the same values in these columns."""
+    """Build the condition that a later row has the same values in the `same` columns."""
     later = table.alias()
     return _exists(later, later.c.seq > table.c.seq, *(later.c[name] == table.c[name] for name in same))
 
 
 def _deletable(table: sa.Table) -> Condition:
-    """The row is not the table's newest, and is archived if it belongs to the ledger."""
+    """Build the condition that a row is not its table's newest and, if in the ledger, is archived."""
     if table.name not in CHANGING:
         return _superseded(table)
     entered = one_of(_L.c.kind, table.name), _L.c.ref == table.c.seq, _L.c.position + _number(0) <= param("archived_to")
@@ -58,7 +58,7 @@ def _old(column: sa.ColumnElement[int]) -> Condition:
     return column < param("before")
 
 
-def _obsolete(decision: sa.FromClause) -> Condition:
+def _is_obsolete_decision(decision: sa.FromClause) -> Condition:
     built_in = one_of(
         decision.c.source, Source.RECONCILER, Source.AUTOSCALER, Source.PLAYBOOK, Source.DEPLOY_WATCH, Source.FOLLOW
     )
@@ -67,14 +67,14 @@ def _obsolete(decision: sa.FromClause) -> Condition:
 
 
 def _no_needed_decision(approval_seq: sa.ColumnElement[int], owner: sa.Table) -> Condition:
-    """No decision that has to stay links to this approval."""
+    """Build the condition that only obsolete decisions link to this approval."""
     linked = _D.alias()
     same = linked.c.target == owner.c.target, linked.c.kind == owner.c.kind, linked.c.approval_seq == approval_seq
-    return ~_exists(linked, *same, ~_obsolete(linked))
+    return ~_exists(linked, *same, ~_is_obsolete_decision(linked))
 
 
 def _beyond_history(table: sa.Table, condition: str = "1 = 1") -> Condition:
-    """At least `HISTORY_KEPT` later rows of the service meet the condition."""
+    """Build the condition that at least `HISTORY_KEPT` later rows of the service meet `condition`."""
     later = table.alias()
     oldest_kept = (
         sa.select(later.c.seq)
@@ -115,7 +115,7 @@ def _events_of(table: sa.Table, topic: str) -> tuple[sa.Table, Condition]:
     return _EVENTS, sa.and_(one_of(_EVENTS.c.topic, topic), _EVENTS.c.ref == table.c.seq)
 
 
-def _watches() -> _Rule:
+def _watch_expiry_rule() -> _Rule:
     verdict = "proven = 1 OR (changes_version = 1 AND status = 'failed')"
     quarantines = schema.quarantines
     proven_again = sa.and_(_W.c.proven == _number(1), _superseded(_W, "service", "version", "proven"))
@@ -129,7 +129,7 @@ def _watches() -> _Rule:
     )
 
 
-def _actions() -> _Rule:
+def _action_expiry_rule() -> _Rule:
     own, executions = _D.alias(), schema.executions
     return _Rule(
         _O,
@@ -138,14 +138,18 @@ def _actions() -> _Rule:
         _superseded(_O, "target", "kind", "state"),
         ~_superseded(_O, "decision_seq"),  # a decision links its first record, and stays as long as its last one
         _unreferenced(_O.c.seq, schema.intents.c.action_seq, _W.c.action_seq, schema.ran_versions.c.action_seq),
-        _exists(own, own.c.seq == _O.c.decision_seq, _obsolete(own)),
+        _exists(own, own.c.seq == _O.c.decision_seq, _is_obsolete_decision(own)),
         sa.or_(_O.c.approval_seq.is_(None), _no_needed_decision(_O.c.approval_seq, _O)),
         children=[(executions, executions.c.action_seq == _O.c.seq), _events_of(_O, "action")],
     )
 
 
-def _tokens() -> _Rule:
-    """Admin tokens stay, or a revoked secret in the settings would be valid again. So does each person's spelling."""
+def _token_expiry_rule() -> _Rule:
+    """Build the expiry rule for old revoked or expired tokens.
+
+    Admin tokens stay, or a revoked secret in the settings would be valid again. Each person's newest token stays too,
+    to keep the spelling of their name.
+    """
     tokens = schema.tokens
     return _Rule(
         tokens,
@@ -156,7 +160,7 @@ def _tokens() -> _Rule:
 
 
 def _contains(column: sa.ColumnElement[str], part: sa.ColumnElement[str]) -> Condition:
-    """LIKE would need a percent sign, which the two drivers quote differently."""
+    """Build a substring test without LIKE, whose percent sign the two drivers quote differently."""
     return sa.func.replace(column, part, sa.literal_column("''")) != column
 
 
@@ -183,7 +187,7 @@ def _sweeps() -> Sequence[Statement]:
 
 @cache
 def _rules() -> Mapping[str, _Rule]:
-    """By table. They take 2 MiB, and many planes never expire anything."""
+    """Return the expiry rules by table. They are built on demand: they take 2 MiB and are often unused."""
     intents, journal, work, freezes = schema.intents, schema.journal, schema.work_items, schema.freezes
     moving = one_of(intents.c.state, "proposed", "intent_accepted", "recovery_pending", "executed", "observed")
     decided = (table.c.decision_seq for table in (_A, _O, schema.executions, intents))
@@ -196,7 +200,7 @@ def _rules() -> Mapping[str, _Rule]:
             sa.or_(_old(freezes.c.lifted_at), _old(freezes.c.told_at)),  # lifted, or expired and notified
             _unreferenced(freezes.c.seq, schema.epochs.c.freeze_seq),
         ),
-        _tokens(),
+        _token_expiry_rule(),
         _ended(schema.service_overrides, "ended_at", "service"),
         _ended(
             schema.foreign_changes,
@@ -207,7 +211,7 @@ def _rules() -> Mapping[str, _Rule]:
         ),
         _ended(schema.quarantines, "cleared_at", "service", "version"),
         _ended(schema.ran_versions, "at", also=[_beyond_history(schema.ran_versions)]),
-        _watches(),
+        _watch_expiry_rule(),
         _Rule(
             intents,
             _old(intents.c.moved_at),
@@ -215,7 +219,7 @@ def _rules() -> Mapping[str, _Rule]:
             _superseded(intents, "service"),
             children=[_events_of(intents, "intent")],
         ),
-        _actions(),
+        _action_expiry_rule(),
         _Rule(
             _A,
             _old(_A.c.ended_at),
@@ -224,7 +228,7 @@ def _rules() -> Mapping[str, _Rule]:
             _no_needed_decision(_A.c.seq, _A),
             children=[(schema.votes, schema.votes.c.approval_seq == _A.c.seq), _events_of(_A, "approval")],
         ),
-        _Rule(_D, _obsolete(_D), _unreferenced(_D.c.seq, *decided)),
+        _Rule(_D, _is_obsolete_decision(_D), _unreferenced(_D.c.seq, *decided)),
         _ended(journal, "at", "topic", also=[override_replaced]),
     )
     return {rule.table.name: rule for rule in rules}

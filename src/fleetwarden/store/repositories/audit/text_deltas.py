@@ -14,7 +14,7 @@ _TOKEN = re.compile(r"[^\n,]*[\n,]|[^\n,]+")  # lines, and the items of a file t
 
 
 def applied(delta: str, base: str) -> str:
-    """Raises msgspec.MsgspecError for an invalid delta."""
+    """Rebuild a text from its delta and base. Raise msgspec.MsgspecError for an invalid delta."""
     parts = msgspec.json.decode(delta, type=list[_Part])
     return "".join(part if isinstance(part, str) else base[part[0] : part[1]] for part in parts)
 

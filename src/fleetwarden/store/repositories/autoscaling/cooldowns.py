@@ -12,7 +12,7 @@ from fleetwarden.store.sql.statements import Statement, each_of
 _E = schema.executions
 
 
-def _last_scales() -> Statement:
+def _last_scales_query() -> Statement:
     service = each_of("services")
     newest = (
         sa.select(sa.func.max(_E.c.at))
@@ -30,7 +30,7 @@ def _last_scales() -> Statement:
     return Statement(sa.select(service.c.value, newest, restored).select_from(service))
 
 
-_LAST_SCALES = _last_scales()
+_LAST_SCALES = _last_scales_query()
 
 
 class StoredCooldowns:

@@ -88,7 +88,7 @@ _NOTE = _change(convergence=param("seen", str))
 
 
 @columns.reading("scale intent")
-def _row(row: Row) -> IntentRow:
+def _intent_from_row(row: Row) -> IntentRow:
     (seq, _service, _revision, _identity, state, _operation, _desired, intent, decision_seq, *rest) = row
     approval_seq, action_seq, _created_at, accepted_at, moved_at, note, convergence = rest
     return IntentRow(
@@ -128,7 +128,7 @@ def _values(
     }
 
 
-def _made(
+def _new_intent_row(
     seq: int, intent: ScaleIntent, state: IntentState, now: Micros, decision_seq: int | None, approval_seq: int | None
 ) -> IntentRow:
     return IntentRow(
@@ -177,7 +177,7 @@ class StoredIntents:
             if now_latest is not None and now_latest.intent.intent_id == intent.intent_id:
                 return self._again(now_latest, intent)
             raise self._stale(intent, intent.revision)
-        inserted = _made(written[0][0], intent, state, now, decision_seq, approval_seq)
+        inserted = _new_intent_row(written[0][0], intent, state, now, decision_seq, approval_seq)
         ledger.enter_event(self._session, "intent", inserted.seq, _event(inserted, values["intent"]))
         return inserted
 
@@ -193,7 +193,7 @@ class StoredIntents:
         if session.change_many(_INSERT_NUMBERED, rows) != len(rows):
             raise self._overtaken([revision.intent for revision in revisions], numbers)
         inserted = [
-            _made(seq, revision.intent, state, now, revision.decision_seq, None)
+            _new_intent_row(seq, revision.intent, state, now, revision.decision_seq, None)
             for seq, revision in zip(numbers, revisions, strict=True)
         ]
         events = [(stored.seq, _event(stored, row["intent"])) for stored, row in zip(inserted, rows, strict=True)]
@@ -202,42 +202,42 @@ class StoredIntents:
 
     def latest(self, service: str) -> IntentRow | None:
         row = self._session.row(_LATEST, service=service)
-        return None if row is None else _row(row)
+        return None if row is None else _intent_from_row(row)
 
     def latest_of(self, services: Sequence[str]) -> Mapping[str, IntentRow]:
-        found = map(_row, self._session.rows(_LATEST_OF, services=self._session.array(services)))
+        found = map(_intent_from_row, self._session.rows(_LATEST_OF, services=self._session.array(services)))
         return {row.intent.service: row for row in found}
 
     def get(self, seq: int) -> IntentRow:
         row = self._session.row(_GET_LOCKED if self._session.writable else _GET, seq=seq)
         if row is None:
             raise NotFound(f"there is no scale intent {show_id('I', seq)}")
-        return _row(row)
+        return _intent_from_row(row)
 
     def by_intent_id(self, intent_id: str) -> IntentRow | None:
         row = self._session.row(_BY_IDENTITY, intent_id=intent_id)
-        return None if row is None else _row(row)
+        return None if row is None else _intent_from_row(row)
 
     def by_approval(self, approval_seq: int) -> IntentRow | None:
         row = self._session.row(_BY_APPROVAL, approval_seq=approval_seq)
-        return None if row is None else _row(row)
+        return None if row is None else _intent_from_row(row)
 
     def by_action(self, action_seq: int) -> IntentRow | None:
         row = self._session.row(_BY_ACTION, action_seq=action_seq)
-        return None if row is None else _row(row)
+        return None if row is None else _intent_from_row(row)
 
     def in_state(self, *states: IntentState) -> Sequence[IntentRow]:
         ended = [state.value for state in states if INTENT.is_end(state)]
         if ended:
             raise Refused(f"in_state is for intents on their way, not {', '.join(ended)}", hint="page through list")
-        return [_row(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
+        return [_intent_from_row(row) for row in self._session.rows(_IN_STATE, states=self._session.array(states))]
 
     def move(
         self, row: IntentRow, to: IntentState, *, note: str = "", convergence: Convergence | None = None
     ) -> IntentRow:
         INTENT.advance(row.state, to)
         now = self._session.now()
-        moved = self._changed(
+        moved = self._compare_and_swap(
             _MOVE,
             row,
             to=to.value,
@@ -250,7 +250,7 @@ class StoredIntents:
         return moved
 
     def link(self, row: IntentRow, *, approval_seq: int | None = None, action_seq: int | None = None) -> IntentRow:
-        return self._changed(
+        return self._compare_and_swap(
             _LINK,
             row,
             approval=row.approval_seq if approval_seq is None else approval_seq,
@@ -258,13 +258,13 @@ class StoredIntents:
         )
 
     def note_convergence(self, row: IntentRow, convergence: Convergence) -> IntentRow:
-        return self._changed(_NOTE, row, seen=document("intent.convergence", convergence))
+        return self._compare_and_swap(_NOTE, row, seen=document("intent.convergence", convergence))
 
     def list(self, page: Page) -> Sequence[IntentRow]:
         statement, values = _LISTING.ask(page)
-        return [_row(row) for row in self._session.rows(statement, **values)]
+        return [_intent_from_row(row) for row in self._session.rows(statement, **values)]
 
-    def _changed(self, statement: Statement, row: IntentRow, **values: object) -> IntentRow:
+    def _compare_and_swap(self, statement: Statement, row: IntentRow, **values: object) -> IntentRow:
         rows = self._session.change(
             statement,
             of=row.seq,
@@ -275,7 +275,7 @@ class StoredIntents:
         )
         if not rows:
             raise IllegalMove(f"{row.id} of {row.intent.service} is not {row.state.value} any more")
-        return _row(rows[0])
+        return _intent_from_row(rows[0])
 
     def _refuse_unless_next(self, intent: ScaleIntent, latest: IntentRow | None, state: IntentState) -> None:
         newest = 0 if latest is None else latest.intent.revision

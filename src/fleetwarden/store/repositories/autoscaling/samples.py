@@ -15,7 +15,7 @@ from fleetwarden.store.sql.statements import Row, Statement, each_of, param, wri
 _P, _M = schema.pushed_samples, schema.signal_marks
 
 
-def _put() -> Statement:
+def _upsert_sample_statement() -> Statement:
     wanted = write(_P)
     new = {name: wanted.excluded[name] for name in ("sampled_at", "body")}
     newer = _P.c.sampled_at < wanted.excluded.sampled_at
@@ -25,7 +25,7 @@ def _put() -> Statement:
     return Statement(upsert.returning(_P.c.service))
 
 
-def _advance() -> Statement:
+def _advance_mark_statement() -> Statement:
     wanted = write(_M)
     new = {name: wanted.excluded[name] for name in ("sequence", "at")}
     newer = _M.c.sequence < wanted.excluded.sequence
@@ -33,11 +33,11 @@ def _advance() -> Statement:
     return Statement(upsert.returning(_M.c.source))
 
 
-_PUT, _ADVANCE = _put(), _advance()
+_PUT, _ADVANCE = _upsert_sample_statement(), _advance_mark_statement()
 _KEY = (_P.c.service, _P.c.source, _P.c.scale_unit, _P.c.kind)
 
 
-def _page(*, after: bool) -> Statement:
+def _page_query(*, after: bool) -> Statement:
     wanted = sa.select(_P.c.service, _P.c.body).where(_P.c.service.in_(sa.select(each_of("services").c.value)))
     if after:
         names = ("service", "source", "scale_unit", "kind")
@@ -45,7 +45,7 @@ def _page(*, after: bool) -> Statement:
     return Statement(wanted.order_by(*_KEY).limit(param("limit")))
 
 
-_FIRST, _AFTER = _page(after=False), _page(after=True)
+_FIRST, _AFTER = _page_query(after=False), _page_query(after=True)
 _MARKS = Statement(sa.select(_M.c.source, _M.c.sequence).where(_M.c.source.in_(sa.select(each_of("sources").c.value))))
 _SOURCES = Statement(sa.select(sa.func.count()).select_from(_M))
 _SAMPLE = msgspec.json.Decoder(SentSample)

@@ -152,7 +152,7 @@ def _stored(row: Row) -> StoredEvent:
 
 
 @columns.reading("alert")
-def _alert(row: Row) -> AlertState:
+def _alert_from_row(row: Row) -> AlertState:
     alert, service, firing, class_, severity, starts_at, changed_at, seen_at, event_seq, origin = row
     return AlertState(
         alert=alert,
@@ -181,7 +181,7 @@ class StoredEvents:
         session, now = self._session, self._session.now()
         session.flush()
         wanted = sorted({incoming.alert for incoming in events})
-        known = {row[0]: _alert(row) for row in session.rows(_ALERTS_OF, alerts=session.array(wanted))}
+        known = {row[0]: _alert_from_row(row) for row in session.rows(_ALERTS_OF, alerts=session.array(wanted))}
         placed: list[Placed] = []
         first: dict[str, int] = {}  # index of the first event with each key
         for at, event in enumerate(events):
@@ -208,7 +208,7 @@ class StoredEvents:
         """Insert new events. Return sequence numbers by batch index, and the indexes of duplicates."""
         session = self._session
         places = [at for at, placement in enumerate(placed) if placement.same_as is None]
-        rows = [self._row(events[at], placed[at], now) for at in places]
+        rows = [self._event_to_row(events[at], placed[at], now) for at in places]
         found = {}
         if rows:
             found = {row[0]: (row[1], row[2]) for row in session.change(_INSERT, rows=packed(rows))}
@@ -232,7 +232,7 @@ class StoredEvents:
         self._session.later(_LINKS[name], link=_number(to, numbers), of=seq)
 
     @staticmethod
-    def _row(event: FleetEvent, one: Placed, now: Micros) -> tuple[int | str | None, ...]:
+    def _event_to_row(event: FleetEvent, one: Placed, now: Micros) -> tuple[int | str | None, ...]:
         return (
             now,
             text("event.key", one.key),
@@ -337,17 +337,17 @@ class StoredEvents:
 
     def alerts(self, services: Sequence[str]) -> Sequence[AlertState]:
         rows = self._session.rows(_ALERTS_OF_SERVICES, services=self._session.array(services))
-        return [_alert(row) for row in rows]
+        return [_alert_from_row(row) for row in rows]
 
     def states_of(self, alerts: Sequence[str]) -> Mapping[str, AlertState]:
-        found = map(_alert, self._session.rows(_STATES, alerts=self._session.array(alerts)))
+        found = map(_alert_from_row, self._session.rows(_STATES, alerts=self._session.array(alerts)))
         return {state.alert: state for state in found}
 
     def firing(self, origin: str) -> Sequence[AlertState]:
-        return [_alert(row) for row in self._session.rows(_FIRING, origin=origin)]
+        return [_alert_from_row(row) for row in self._session.rows(_FIRING, origin=origin)]
 
     def unresolved(self, services: Sequence[str]) -> Sequence[AlertState]:
-        return [_alert(row) for row in self._session.rows(_UNRESOLVED, services=self._session.array(services))]
+        return [_alert_from_row(row) for row in self._session.rows(_UNRESOLVED, services=self._session.array(services))]
 
     def flaps(self, services: Sequence[str], since: Micros) -> Mapping[str, int]:
         rows = self._session.rows(_FLAPS, services=self._session.array(services), since=since)

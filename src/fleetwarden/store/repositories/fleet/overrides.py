@@ -103,7 +103,7 @@ def _override(row: Row) -> Override:
 
 
 @columns.reading("foreign change")
-def _change(row: Row) -> ForeignChange:
+def _change_from_row(row: Row) -> ForeignChange:
     seq, service, field, before, after, writer, at, hold_until, pauses, status, ended_at, ended_by, note = row
     return ForeignChange(
         seq=seq,
@@ -196,13 +196,13 @@ class StoredForeignChanges:
             ended_by="",
             note="",
         )
-        return _change(row)
+        return _change_from_row(row)
 
     def move(self, seq: int, *, came_from: ForeignState, to: ForeignState, by: str, note: str = "") -> ForeignChange:
         row = self._session.row(_C_GET, seq=seq)
         if row is None:
             raise NotFound(f"there is no drift record {show_id('C', seq)}")
-        old = _change(row)
+        old = _change_from_row(row)
         adopted = to is ForeignState.ADOPTED
         rows = self._session.change(
             _C_MOVE,
@@ -217,17 +217,17 @@ class StoredForeignChanges:
         )
         if not rows:
             raise IllegalMove(f"foreign change {old.id} is {old.status.value}, not {came_from.value}")
-        return _change(rows[0])
+        return _change_from_row(rows[0])
 
     def active(self, services: Sequence[str] | None = None) -> Sequence[ForeignChange]:
-        return [_change(row) for row in _ACTIVE_DRIFT.rows(self._session, services, now=self._session.now())]
+        return [_change_from_row(row) for row in _ACTIVE_DRIFT.rows(self._session, services, now=self._session.now())]
 
     def due(self) -> Sequence[ForeignChange]:
-        return [_change(row) for row in self._session.rows(_C_DUE, now=self._session.now())]
+        return [_change_from_row(row) for row in self._session.rows(_C_DUE, now=self._session.now())]
 
     def list(self, page: Page) -> Sequence[ForeignChange]:
         statement, values = _C_LISTING.ask(page)
-        return [_change(row) for row in self._session.rows(statement, **values)]
+        return [_change_from_row(row) for row in self._session.rows(statement, **values)]
 
 
 class StoredBaselines:

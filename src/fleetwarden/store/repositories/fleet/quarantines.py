@@ -44,7 +44,7 @@ _LISTING = Listing(_Q, at="at", target="service")
 
 
 @columns.reading("quarantine")
-def _quarantine(row: Row) -> Quarantine:
+def _quarantine_from_row(row: Row) -> Quarantine:
     seq, service, version, watch_seq, reason, at, cleared_at, cleared_by, note, definition, failure = row
     return Quarantine(
         seq=seq,
@@ -92,27 +92,27 @@ class StoredQuarantines:
         )
         row = self._session.row(_THAT, service=service, version=version, definition=definition)
         assert row is not None
-        return _quarantine(row)
+        return _quarantine_from_row(row)
 
     def active(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
-        return [_quarantine(row) for row in _ACTIVE_OF.rows(self._session, services)]
+        return [_quarantine_from_row(row) for row in _ACTIVE_OF.rows(self._session, services)]
 
     def of_service(self, service: str, limit: int) -> Sequence[Quarantine]:
-        return [_quarantine(row) for row in self._session.rows(_OF_SERVICE, service=service, limit=limit)]
+        return [_quarantine_from_row(row) for row in self._session.rows(_OF_SERVICE, service=service, limit=limit)]
 
     def cleared_last(self, services: Sequence[str] | None = None) -> Sequence[Quarantine]:
-        return [_quarantine(row) for row in _CLEARED_LAST.rows(self._session, services)]
+        return [_quarantine_from_row(row) for row in _CLEARED_LAST.rows(self._session, services)]
 
     def clear(self, seq: int, *, by: str, note: str) -> Quarantine:
         rows = self._session.change(
             _CLEAR, of=seq, now=self._session.now(), by=text("quarantine.cleared_by", by), why=prose("note", note)
         )
         if rows:
-            return _quarantine(rows[0])
+            return _quarantine_from_row(rows[0])
         if self._session.row(_GET, seq=seq) is None:
             raise NotFound(f"there is no quarantine {show_id('Q', seq)}")
         raise Conflict(f"quarantine {show_id('Q', seq)} was cleared already")
 
     def list(self, page: Page) -> Sequence[Quarantine]:
         statement, values = _LISTING.ask(page)
-        return [_quarantine(row) for row in self._session.rows(statement, **values)]
+        return [_quarantine_from_row(row) for row in self._session.rows(statement, **values)]

@@ -99,7 +99,7 @@ _NO_PROBES: tuple[Probe, ...] = ()
 
 
 @columns.reading("watch")
-def _watch(row: Row) -> DeployWatch:
+def _watch_from_row(row: Row) -> DeployWatch:
     (seq, service, action_seq, kind, source, version, from_version, from_replicas, definition, replica, *rest) = row
     changes, on_fail, status, started, settled, grace_until, deadline, poll, probe_count, usable, healthy, *more = rest
     last_at, probes, judged, proven, reason, ended_at, replaced_by, follow_up, findings, failure = more
@@ -181,27 +181,27 @@ class StoredWatches:
         )
         if not found:
             raise Conflict(f"a watch of {draft.service} runs already, or watches that action", hint="replace it first")
-        return _watch(found)
+        return _watch_from_row(found)
 
     def get(self, seq: int) -> DeployWatch:
         row = self._session.row(_GET, seq=seq)
         if row is None:
             raise NotFound(f"there is no watch {show_id('V', seq)}")
-        return _watch(row)
+        return _watch_from_row(row)
 
     def of_action(self, action_seq: int) -> DeployWatch | None:
         row = self._session.row(_OF_ACTION, action_seq=action_seq)
-        return None if row is None else _watch(row)
+        return None if row is None else _watch_from_row(row)
 
     def these(self, seqs: Sequence[int]) -> Mapping[int, DeployWatch]:
         if not seqs:
             return {}
         rows = self._session.rows(_THESE, seqs=self._session.array([str(seq) for seq in seqs]))
-        return {watch.seq: watch for watch in map(_watch, rows)}
+        return {watch.seq: watch for watch in map(_watch_from_row, rows)}
 
     def running(self, service: str) -> DeployWatch | None:
         row = self._session.row(_RUNNING, service=service)
-        return None if row is None else _watch(row)
+        return None if row is None else _watch_from_row(row)
 
     def tally(self, tally: Tally) -> None:
         if tally.seqs:
@@ -256,7 +256,7 @@ class StoredWatches:
 
     def list(self, page: Page) -> Sequence[DeployWatch]:
         statement, values = _LISTING.ask(page)
-        return [_watch(row) for row in self._session.rows(statement, **values)]
+        return [_watch_from_row(row) for row in self._session.rows(statement, **values)]
 
     def count(self, status: WatchStatus) -> int:
         [(found,)] = self._session.rows(_COUNT, status=status.value)

@@ -104,7 +104,7 @@ _HIGHEST = {
 
 
 @columns.reading("epoch")
-def _epoch(row: Row) -> Epoch:
+def _epoch_from_row(row: Row) -> Epoch:
     seq, kind, at, origin, freeze_seq, released_at, released_by, reason = row
     return Epoch(
         seq=seq,
@@ -147,7 +147,7 @@ class StoredEpochs:
             released_by="",
             reason="",
         )
-        return _epoch(row)
+        return _epoch_from_row(row)
 
     def unsure(self, horizon_at: Micros) -> int:
         self._session.change(_CALLED)
@@ -163,15 +163,15 @@ class StoredEpochs:
             if there is None:
                 raise NotFound(f"there is no epoch {show_id('E', seq)}")
             raise Conflict(f"epoch {show_id('E', seq)} has no freeze, or was already released")
-        epoch = _epoch(rows[0])
+        epoch = _epoch_from_row(rows[0])
         self._session.change(_LIFT, of=epoch.freeze_seq, now=now, by=text("freeze.lifted_by", by))
         return epoch
 
     def all(self) -> Sequence[Epoch]:
-        return [_epoch(row) for row in self._session.rows(_ALL)]
+        return [_epoch_from_row(row) for row in self._session.rows(_ALL)]
 
     def holding(self) -> Sequence[Epoch]:
-        return [_epoch(row) for row in self._session.rows(_HOLDING)]
+        return [_epoch_from_row(row) for row in self._session.rows(_HOLDING)]
 
     def move_away(self, to: str) -> None:
         body = document("fact.value", text("epoch.moved_to", to))

@@ -78,7 +78,7 @@ def _lease(row: Row) -> Lease:
     return Lease(fence=fence, expires_at=expires_at, acquired_at=acquired_at)
 
 
-def _named(fence: LeaseFence) -> dict[str, str | int]:
+def _fence_params(fence: LeaseFence) -> dict[str, str | int]:
     return {
         "of_cadence": fence.cadence,
         "of_shard": fence.shard,
@@ -115,14 +115,14 @@ class StoredLeases:
         return len(self._session.change(_RENEW, until=self._session.now() + ttl_us, **own))
 
     def release(self, fence: LeaseFence) -> None:
-        self._session.change(_RELEASE, now=self._session.now(), **_named(fence))
+        self._session.change(_RELEASE, now=self._session.now(), **_fence_params(fence))
 
     def check(self, fence: LeaseFence) -> Micros:
         """Check the fence. An expired lease that nobody took over passes; the caller checks the returned expiry."""
         if fence.cadence == sharding.CADENCE:
-            row = self._joint(fence)
+            row = self._joint_fence_expiry(fence)
         else:
-            row = self._session.row(_CHECK if self._session.writable else _CHECK_UNLOCKED, **_named(fence))
+            row = self._session.row(_CHECK if self._session.writable else _CHECK_UNLOCKED, **_fence_params(fence))
         if row is None:
             raise Fenced(
                 f"the lease of {fence.cadence}/{fence.shard} is no longer held by {fence.holder} "
@@ -131,7 +131,7 @@ class StoredLeases:
             )
         return int(row[0])
 
-    def _joint(self, fence: LeaseFence) -> Row | None:
+    def _joint_fence_expiry(self, fence: LeaseFence) -> Row | None:
         """The earliest expiry of a joint fence's leases, or None if one of them has changed hands."""
         names = sharding.lease_names(fence)
         rows = self._session.rows(
@@ -144,7 +144,7 @@ class StoredLeases:
         return (min(expires_at for _, expires_at in rows),) if held else None
 
     def lock_if_expiring(self, fence: LeaseFence, by: Micros) -> None:
-        self._session.change(_LOCK_EXPIRING, by=by, **_named(fence))
+        self._session.change(_LOCK_EXPIRING, by=by, **_fence_params(fence))
 
     def void_all(self) -> int:
         return len(self._session.change(_VOID_ALL, now=self._session.now()))

@@ -56,7 +56,7 @@ _NAMES = msgspec.json.Decoder(tuple[str, ...])
 
 
 @columns.reading("token")
-def _token(row: Row) -> StoredToken:
+def _token_from_row(row: Row) -> StoredToken:
     seq, name, secret_digest, roles, person, created_at, expires_at, revoked_at, teams = row
     return StoredToken(
         seq=seq,
@@ -107,26 +107,26 @@ class StoredTokens:
                 code="token_exists",
                 hint="revoke that one first, or take another name",
             )
-        return _token(rows[0])
+        return _token_from_row(rows[0])
 
     def by_digest(self, secret_digest: str) -> StoredToken | None:
         row = self._session.row(_BY_DIGEST, secret_digest=secret_digest, now=self._session.now())
-        return None if row is None else _token(row)
+        return None if row is None else _token_from_row(row)
 
     def revoke(self, name: str) -> StoredToken:
         """Revoke a token, including an expired one that still holds its name."""
         rows = self._session.change(_REVOKE, of_name=name, now=self._session.now())
         if not rows:
             raise NotFound(f"no token that could be revoked is named {name!r}")
-        return _token(rows[0])
+        return _token_from_row(rows[0])
 
     def retire(self, name: str, *, as_name: str, until: Micros) -> StoredToken:
         self._session.change(_GIVE_UP_NAME, of_name=as_name, now=self._session.now())
         rows = self._session.change(_RETIRE, of_name=name, as_name=text("token.name", as_name), until=until)
         if not rows:
             raise NotFound(f"no token that could be retired is named {name!r}")
-        return _token(rows[0])
+        return _token_from_row(rows[0])
 
     def all(self) -> Sequence[StoredToken]:
         """Return all tokens, including revoked and expired ones, oldest first."""
-        return [_token(row) for row in self._session.rows(_READ_ALL)]
+        return [_token_from_row(row) for row in self._session.rows(_READ_ALL)]

@@ -94,7 +94,7 @@ _LISTING = Listing(_W, at="created_at", target="target", kind="kind", state="sta
 
 
 def _under_token(**assigned: sa.ColumnElement[Any]) -> Statement:
-    """A change of a leased row by the holder of its newest token."""
+    """Build an update of a leased row that only the holder of its newest token can make."""
     where = _W.c.seq == param("of"), _W.c.token == param("held"), _LEASED
     return Statement(sa.update(_W).values({**assigned, "updated_at": param("now")}).where(*where).returning(*_W.c))
 
@@ -144,7 +144,7 @@ _BURY = _under_token(state=_literal("'dead'"), error=param("to_error", str), lea
 
 
 @columns.reading("work item")
-def _item(row: Row) -> WorkItem:
+def _item_from_row(row: Row) -> WorkItem:
     (seq, kind, key, payload, state, attempts, max_attempts, not_before, deadline, target, host, token, *rest) = row
     holder, lease_until, _due_at, created_at, updated_at, error, result = rest
     return WorkItem(
@@ -199,11 +199,11 @@ class StoredWork:
         }
         for _ in range(_ENQUEUE_ATTEMPTS_MAX):
             if written := self._session.insert(_INSERT, **values):
-                return _item(written)
+                return _item_from_row(written)
             there = self._session.row(_OPEN_BY_KEY, key=draft.key)
             if there is not None:
                 sooner = self._session.change(_SOONER, of=there[0], sooner=draft.not_before, now=now)
-                return _item(sooner[0] if sooner else there)
+                return _item_from_row(sooner[0] if sooner else there)
         raise Conflict(f"work {draft.key!r} could not be enqueued: the row with that key keeps changing")
 
     def claim(self, holder: str, kinds: Sequence[str], lease_us: Micros, limit: int) -> Sequence[WorkItem]:
@@ -217,7 +217,7 @@ class StoredWork:
             until=now + lease_us,
             limit=limit,
         )
-        return sorted(map(_item, rows), key=lambda item: (item.not_before, item.seq))
+        return sorted(map(_item_from_row, rows), key=lambda item: (item.not_before, item.seq))
 
     def extend(self, seq: int, token: int, lease_us: Micros) -> WorkItem:
         until = self._session.now() + lease_us
@@ -253,11 +253,11 @@ class StoredWork:
         row = self._session.row(_GET, seq=seq)
         if row is None:
             raise NotFound(f"there is no work item {show_id('W', seq)}")
-        return _item(row)
+        return _item_from_row(row)
 
     def list(self, page: Page) -> Sequence[WorkItem]:
         statement, values = _LISTING.ask(page)
-        return [_item(row) for row in self._session.rows(statement, **values)]
+        return [_item_from_row(row) for row in self._session.rows(statement, **values)]
 
     def mark(self) -> tuple[int, Micros]:
         [(seq, at)] = self._session.rows(_MARK)
@@ -281,7 +281,7 @@ class StoredWork:
         """Apply an update, or raise with the reason why the token does not hold the row."""
         rows = self._session.change(statement, of=seq, held=token, now=self._session.now(), **values)
         if rows:
-            return _item(rows[0])
+            return _item_from_row(rows[0])
         item = self.get(seq)
         if item.token != token:
             raise Fenced(

@@ -36,14 +36,16 @@ INCIDENTS_SEARCHED = 25
 
 
 def timeline(visit: Visit) -> Values:
-    return _timeline(visit, visit.text("target")) | {"services": visit.plane.fleet.names(visit.caller)[:SUGGESTED_MAX]}
+    return _timeline_values(visit, visit.text("target")) | {
+        "services": visit.plane.fleet.names(visit.caller)[:SUGGESTED_MAX]
+    }
 
 
 def of_service(visit: Visit) -> Values:
-    return heading(visit) | _timeline(visit, visit.query["name"])
+    return heading(visit) | _timeline_values(visit, visit.query["name"])
 
 
-def _timeline(visit: Visit, service: str) -> Values:
+def _timeline_values(visit: Visit, service: str) -> Values:
     found = visit.plane.activity.page(
         visit.caller,
         topic=visit.text("topic"),
@@ -75,7 +77,7 @@ def _end_of_day(visit: Visit) -> Micros | None:
 
 
 def record(visit: Visit) -> Values:
-    """The story of a request, or a record of another kind."""
+    """Return the values for a record's page: the story of a request, or the fields of another record."""
     plane, caller, record_id = visit.plane, visit.caller, visit.query["id"]
     if (topic := RECORD_TOPICS.get(record_id[0])) is None:
         raise NotFound(f"unknown record {record_id[:40]!r}")
@@ -93,7 +95,7 @@ def record(visit: Visit) -> Values:
         "chapters": list(progress.chapters(story)),
         "details": [(name, part) for name, part in parts.items() if part],
     }
-    return values | _open_parts(visit, story) | _outputs(visit, story)
+    return values | _open_parts(visit, story) | _output_values(visit, story)
 
 
 def _open_parts(visit: Visit, story: Story) -> Values:
@@ -104,7 +106,7 @@ def _open_parts(visit: Visit, story: Story) -> Values:
     return {}
 
 
-def _outputs(visit: Visit, story: Story) -> Values:
+def _output_values(visit: Visit, story: Story) -> Values:
     if (action := story.action) is None or not (action["started_at"] and action["finished_at"]):
         return {}
     has_failed = action["state"] != "succeeded" or (story.watch is not None and story.watch["status"] != "success")

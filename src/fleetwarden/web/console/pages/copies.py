@@ -23,7 +23,10 @@ def page_of(name: str, snapshot: Item) -> str:
 
 
 def download_button(visit: Visit, name: str, snapshot: Item) -> list[Button]:
-    """Only an administrator may read a copy, since it has the service's secrets too."""
+    """Return the button that downloads a complete copy, or an empty list.
+
+    Only an administrator may read a copy, since it contains the service's secrets too.
+    """
     if not (snapshot["complete"] and visit.caller.may(Role.ADMIN)):
         return []
     return [Button(label="Download", page=f"{page_of(name, snapshot)}/download", opens="download", icon="download")]
@@ -37,7 +40,10 @@ def restore_button(visit: Visit, service: core.Service, snapshot: Item) -> list[
 
 
 def copy(visit: Visit) -> Values:
-    """The files are listed only with a `path`, since the journal records each listing."""
+    """Return the values for the page of one stored copy.
+
+    The files are listed only if the query has a `path`, since the journal records each listing.
+    """
     values, name, snapshots = heading(visit), visit.query["name"], visit.plane.components.snapshots
     found = next(
         (each for each in snapshots.list(visit.caller, name)["items"] if each["id"] == visit.query["id"]), None

@@ -20,7 +20,11 @@ FILTERED_FROM = 8  # services; a smaller fleet needs no lists of groups and host
 
 
 class Line(NamedTuple):
-    """`heading` is the application that begins with this line, or None. A `label` has the rest of the name."""
+    """One service's line on the Fleet page.
+
+    `heading` is the application that begins with this line, or None. `label` is the service's name without the
+    application's.
+    """
 
     service: core.Service
     heading: str | None
@@ -71,7 +75,7 @@ def _lines(visit: Visit, services: Sequence[core.Service]) -> Iterator[Line]:
             label=name.removeprefix(f"{application}-") if application else name,
             condition=condition(service),
             badges=list(_badges(service, updates.get(name))),
-            note=_note(visit, service),
+            note=_service_note(visit, service),
             hours=strips[name],
             cpu_percent=cpu_percent,
             ram_bytes=ram_bytes,
@@ -91,8 +95,8 @@ def _badges(service: core.Service, update: Mapping[str, Any] | None) -> Iterator
         yield Badge("info", f"{short(update['available'], update['version_names'])} available")
 
 
-def _note(visit: Visit, service: core.Service) -> str:
-    """A few words, and none for a service that is healthy and as declared."""
+def _service_note(visit: Visit, service: core.Service) -> str:
+    """Return a few words for the service's line, or "" if it is healthy and as declared."""
     if action := service["open_action"]:
         if action["state"] == "recovery_pending":
             return "Outcome unknown"

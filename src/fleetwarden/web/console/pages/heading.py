@@ -14,7 +14,7 @@ def may_act(visit: Visit, service: core.Service) -> bool:
 
 
 def actions_of(visit: Visit, service: core.Service) -> list[Button]:
-    """The first is the one that people need most often."""
+    """Return the buttons for the actions that apply to the service now, the most needed first."""
     name, declared = service["name"], visit.plane.fleet.declaration(service["name"])
     if declared is None or not may_act(visit, service):
         return []

@@ -26,7 +26,10 @@ def waiting(visit: Visit) -> Values:
 
 
 def approvals(visit: Visit) -> Values:
-    """All pending approvals and held grants, or with `id` one request in any state."""
+    """Return the values for the page of pending approvals and held grants.
+
+    With `id`, the page shows that one request, in any state.
+    """
     plane, caller, offset = visit.plane, visit.caller, visit.number("offset")
     pending, ended, others = outages_first(list(visit.pending.values())), None, []
     if only := visit.text("id"):

@@ -26,9 +26,10 @@ MERGED_MAX = 32 << 20  # characters of a download that are in memory at once
 
 
 class Row(NamedTuple):
-    """`label` is the replica's short name, and `colour` the number of its colour.
+    """One log line as the page shows it.
 
-    `order` is its time in microseconds, or 0. A row that `is_provisional` is sent again by the next read.
+    `label` is the replica's short name, and `colour` the number of the replica's colour. `order` is the line's time in
+    microseconds, or 0. A row that `is_provisional` is sent again by the next read.
     """
 
     replica: str
@@ -49,7 +50,7 @@ def window(visit: Visit) -> Values:
     total = LINES_SEARCHED if is_whole else MATCHES_SHOWN if found else LINES_SHOWN
     share = max(SHARE_MIN, total // (1 if only else max(1, min(len(replicas), REPLICAS_SHOWN))))
     logs: list[ReplicaLog] = []
-    problems, after, service_logs = [], _positions(visit), visit.plane.logs
+    problems, after, service_logs = [], _requested_positions(visit), visit.plane.logs
     if not (elsewhere := service_logs.elsewhere(visit.caller, name)):
         try:
             if after is None:
@@ -73,13 +74,13 @@ def window(visit: Visit) -> Values:
         "names_replicas": len(logs) > 1,
         "has_times": any(row.at for row in rows),
         "follows": not (found or is_whole or elsewhere),
-        "range": _range(logs, share, len(rows), is_search=bool(found)),
+        "range": _describe_shown_range(logs, share, len(rows), is_search=bool(found)),
         "has_earlier": not is_whole and any(log.has_earlier for log in logs),
         "problems": problems,
     }
 
 
-def _range(logs: Sequence[ReplicaLog], share: int, count: int, *, is_search: bool) -> str:
+def _describe_shown_range(logs: Sequence[ReplicaLog], share: int, count: int, *, is_search: bool) -> str:
     whose = " of each replica" if len(logs) > 1 else ""
     is_cut = any(log.has_earlier for log in logs)
     if not is_search:
@@ -90,8 +91,8 @@ def _range(logs: Sequence[ReplicaLog], share: int, count: int, *, is_search: boo
     return f"{count:,} {'match' if count == 1 else 'matches'} {searched}."
 
 
-def _positions(visit: Visit) -> dict[str, str] | None:
-    """By replica, the position of the last line that the page has. None for a page's first load."""
+def _requested_positions(visit: Visit) -> dict[str, str] | None:
+    """Return the position of the last line that the page has, by replica; None on its first load."""
     try:
         return msgspec.json.decode(visit.text(AFTER) or "null", type=dict[str, str] | None)
     except msgspec.DecodeError as error:
@@ -99,7 +100,7 @@ def _positions(visit: Visit) -> dict[str, str] | None:
 
 
 def _last_positions(logs: Sequence[ReplicaLog], before: Mapping[str, str]) -> Mapping[str, str]:
-    """The positions to go on from. A read that has failed leaves them as they were."""
+    """Return the positions at which the next read continues. A failed read leaves them unchanged."""
     positions = {}
     for log in logs:
         finished = (line.position for line in reversed(log.lines) if line.position)
@@ -111,7 +112,7 @@ def _rows(logs: Sequence[ReplicaLog], found: str, *, is_sequel: bool) -> list[Ro
     return [
         Row(
             replica=logs[place].replica.id,
-            label=_label(logs[place]),
+            label=_short_replica_name(logs[place]),
             colour=place % COLOURS,
             at=line.at,
             html=html_of(line.text, line.coloured, found),
@@ -124,7 +125,7 @@ def _rows(logs: Sequence[ReplicaLog], found: str, *, is_sequel: bool) -> list[Ro
     ]
 
 
-def _label(log: ReplicaLog) -> str:
+def _short_replica_name(log: ReplicaLog) -> str:
     """The end of a replica's name, by which the containers or pods of one service differ."""
     return "#" + log.replica.id.rpartition("-")[2][-8:]
 
@@ -142,13 +143,13 @@ def _text(name: str, logs: Iterable[ReplicaLog]) -> Iterator[str]:
         batch.append(log)
         size += sum(len(line.text) for line in log.lines)
         if size >= MERGED_MAX:
-            yield _merged(name, batch)
+            yield _merged_log_text(name, batch)
             batch, size = [], 0
-    yield _merged(name, batch)
+    yield _merged_log_text(name, batch)
 
 
-def _merged(name: str, logs: Sequence[ReplicaLog]) -> str:
-    """A line in brackets says what is left out."""
+def _merged_log_text(name: str, logs: Sequence[ReplicaLog]) -> str:
+    """Merge the replicas' logs into one text in time order. Notes in brackets say what is left out."""
     lines = []
     for log in logs:
         notes = [*log.problems, *([f"only its last {LINES_SEARCHED:,} lines are here"] if log.has_earlier else [])]

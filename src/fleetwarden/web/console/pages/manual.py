@@ -18,7 +18,10 @@ def contents(_: Visit) -> Values:
 
 
 def entry(visit: Visit) -> Values:
-    """A link to another page of the manual becomes that page's path, since the console does not serve it."""
+    """Return the values for the page of one help entry.
+
+    A link to another page of the manual becomes that page's path, since the console does not serve the page.
+    """
     if (found := entries().get(visit.query["entry"])) is None:
         raise NotFound(f"unknown help entry {visit.query['entry'][:40]!r}")
     text = _LINK.sub(lambda link: f"{link[1]} (`{posixpath.normpath(f'docs/how-to/{link[2]}')}`)", found.body)

@@ -27,13 +27,20 @@ _KINDS = (Kind.RESTART, Kind.SCALE, Kind.START, Kind.STOP, Kind.DEPLOY, Kind.ROL
 def rules(visit: Visit) -> Values:
     names = visit.plane.fleet.names(visit.caller)
     found = [holds.freeze_card(visit, each) for each in visit.status["freezes"]]
-    return _policy(visit, None) | _question(visit, visit.text("target")) | {"services": names, "freezes": found}
+    return (
+        _policy(visit, None) | _question_box_values(visit, visit.text("target")) | {"services": names, "freezes": found}
+    )
 
 
 def of_service(visit: Visit) -> Values:
     values, name = heading(visit), visit.query["name"]
     found = [holds.freeze_card(visit, each) for each in holds.freezes_of(visit, name)]
-    return values | _policy(visit, visit.plane.fleet.declaration(name)) | _question(visit, name) | {"freezes": found}
+    return (
+        values
+        | _policy(visit, visit.plane.fleet.declaration(name))
+        | _question_box_values(visit, name)
+        | {"freezes": found}
+    )
 
 
 def _policy(visit: Visit, service: Service | None) -> Values:
@@ -55,7 +62,7 @@ def _policy(visit: Visit, service: Service | None) -> Values:
 
 
 def _rules_of(policy: Item) -> list[tuple[Item, str]]:
-    """Each rule with its place, as a ruling names it."""
+    """Return the active overrides and the rules, each with its source as a ruling names it."""
     stored = [(each["rule"], f"override:{each['id']}") for each in policy["overrides"] if each["active"]]
     return [*stored, *((rule, rule["where"]) for rule in policy["rules"])]
 
@@ -65,7 +72,7 @@ def _concerns(rule: Item, service: Service) -> bool:
     return all(Glob(rule.get(name) or "*").matches(value) for name, value in own.items())
 
 
-def _question(visit: Visit, name: str) -> Values:
+def _question_box_values(visit: Visit, name: str) -> Values:
     kind = visit.text("kind") or Kind.RESTART
     if kind not in _KINDS:
         raise Misconfigured(f"invalid kind: {kind[:40]!r}; expected one of {', '.join(_KINDS)}")
@@ -73,13 +80,13 @@ def _question(visit: Visit, name: str) -> Values:
     return {
         "kinds": [Choice(each, act(each)) for each in _KINDS],
         "kind": kind,
-        "answers": [] if service is None else list(_answers(visit, service, kind)),
+        "answers": [] if service is None else list(_verdict_cards(visit, service, kind)),
     }
 
 
-def _answers(visit: Visit, service: Service, kind: str) -> Iterator[Card]:
-    """The gate's answer to the person's own request, and to that of the controller which makes such requests."""
-    own = _answer(visit, "You", service, kind, Source.OPERATOR)
+def _verdict_cards(visit: Visit, service: Service, kind: str) -> Iterator[Card]:
+    """Yield the gate's verdict on this action for the person, and for the controller that requests it."""
+    own = _verdict_card(visit, "You", service, kind, Source.OPERATOR)
     if not visit.may_operate(service.name):
         refusal = missing_role(Role.OPERATOR, service.group)
         own = Card(id=own.id, tone="bad", icon="ban", title="You: not allowed", lines=[refusal])
@@ -93,10 +100,10 @@ def _answers(visit: Visit, service: Service, kind: str) -> Iterator[Card]:
         source = Source.AUTOSCALER
     elif kind == Kind.DEPLOY and service.follow is not None:
         source = Source.FOLLOW
-    yield _answer(visit, formatting.actor(source), service, kind, source)
+    yield _verdict_card(visit, formatting.actor(source), service, kind, source)
 
 
-def _answer(visit: Visit, who: str, service: Service, kind: str, source: Source) -> Card:
+def _verdict_card(visit: Visit, who: str, service: Service, kind: str, source: Source) -> Card:
     ruling = visit.plane.rulings.explain(visit.caller, {"kind": kind, "target": service.name, "source": source.value})
     badge = badge_of(ruling["verdict"])
     reason = "" if badge.tone == "good" else ruling["reason"].removeprefix("denied, ")
@@ -105,7 +112,7 @@ def _answer(visit: Visit, who: str, service: Service, kind: str, source: Source)
     elif ruling["deferred"] and badge.tone != "bad":
         badge = Badge("warn", f"{badge.label}, but not now", "pause")
     facts = {
-        "Rule": _rule_of(visit, ruling),
+        "Rule": _deciding_rule_sentence(visit, ruling),
         "Waits": ruling["deferred"],
         "Approvers": ruling["approvers"],
         "Budget": budgets_left(ruling["numbers"]),
@@ -120,8 +127,8 @@ def _answer(visit: Visit, who: str, service: Service, kind: str, source: Source)
     )
 
 
-def _rule_of(visit: Visit, ruling: Item) -> str:
-    """The sentence of the rule that has decided, or "" if something else has, such as a freeze."""
+def _deciding_rule_sentence(visit: Visit, ruling: Item) -> str:
+    """Return the deciding rule as a sentence, or "" if something else decided, such as a freeze."""
     policy, where = visit.plane.fleet.policy(visit.caller), ruling["source"]
     if ruling["rule"] == "defaults":
         return defaults_in_words(policy["defaults"], has_rules=bool(policy["rules"])).sentence

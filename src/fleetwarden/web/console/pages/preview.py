@@ -36,7 +36,10 @@ class Confirmation(NamedTuple):
 
 
 def preview(visit: Visit) -> Values:
-    """A refusal is shown beside the choices, so that the person can change them."""
+    """Return the values for the preview of an action.
+
+    A refusal is shown beside the choices, so that the person can change them.
+    """
     fields = dict(visit.query)
     if revision := fields.pop("revision", ""):  # one list chooses both
         fields["version"], _, fields["definition"] = revision.rpartition(" ")
@@ -55,7 +58,7 @@ def preview(visit: Visit) -> Values:
     try:
         action = _with_defaults(action_of(fields), service)
         if action["params"] or kind != Kind.DEPLOY:  # otherwise the person has yet to name a version
-            values |= _judged(visit, action, break_glass=values["break_glass"])
+            values |= _verdict_and_impact_values(visit, action, break_glass=values["break_glass"])
     except StoreUnavailable:
         raise
     except FleetError as error:
@@ -72,7 +75,7 @@ def preview(visit: Visit) -> Values:
 
 
 def _with_defaults(action: Action, service: core.Service) -> Action:
-    """A row's menu and an incident's step name no parameter."""
+    """Fill in the declared count or version, since a row's menu and an incident's step pass no params."""
     desired = service["desired"]
     if action["kind"] == Kind.SCALE:
         action["params"].setdefault("replicas", desired["replicas"])
@@ -82,7 +85,7 @@ def _with_defaults(action: Action, service: core.Service) -> Action:
 
 
 def _choices(visit: Visit, service: core.Service, action: Action, shown: Item) -> Values:
-    """What the person may change, each with its present value."""
+    """Return the inputs that the person may change in the preview, each with its current value."""
     kind, given = action["kind"], action["params"]
     if kind == Kind.SCALE:
         durations = (Choice("", "Until I change it"), *DURATIONS)
@@ -119,7 +122,7 @@ def _copied_at(visit: Visit, name: str, snapshot: str | None) -> str | None:
     return next((each["at"] for each in copies if each["id"] == snapshot), None)
 
 
-def _judged(visit: Visit, action: Action, *, break_glass: bool) -> Values:
+def _verdict_and_impact_values(visit: Visit, action: Action, *, break_glass: bool) -> Values:
     plane, caller, name = visit.plane, visit.caller, action["target"]
     params = action["params"]
     found = plane.proposing.preview(caller, **action, break_glass=break_glass)
@@ -141,7 +144,7 @@ def _judged(visit: Visit, action: Action, *, break_glass: bool) -> Values:
         "title": formatting.title_of(found),
         "preview": found,
         "facts": [*facts.items(), *formatting.circumstances(found, dependants)],
-        "verdict": _verdict(found, alone=alone, self_approval=visit.status["policy"]["allow_self_approval"])
+        "verdict": _verdict_badge(found, alone=alone, self_approval=visit.status["policy"]["allow_self_approval"])
         if may
         else Badge("quiet", f"You cannot do this: {missing_role(role, found['group'])}.", "ban"),
         "confirmation": _confirmation(visit, action, found, alone=alone) if may and verdict != "deny" else None,
@@ -161,7 +164,7 @@ def _approves_alone(visit: Visit, found: Item) -> bool:
     return found["verdict"] == "queue_approval" and may and is_enough
 
 
-def _verdict(found: Item, *, alone: bool, self_approval: bool) -> Badge:
+def _verdict_badge(found: Item, *, alone: bool, self_approval: bool) -> Badge:
     reason = formatting.policy_reason(found["reason"], found).removeprefix("denied, ")
     badge = badge_of(found["verdict"])
     if found["verdict"] == "deny":

@@ -46,12 +46,12 @@ def overview(visit: Visit) -> Values:
     releases, quarantined = plane.versions.releases(caller, name), holds.quarantines_of(visit, name)
     snapshots = plane.components.snapshots.by_service(caller, name).get(name, ())
     update = plane.components.updates.operations.of(caller, [name]).get(name)
-    incident, declared = _incident(visit, name), plane.fleet.declaration(name)
+    incident, declared = _incident_cards(visit, name), plane.fleet.declaration(name)
     needs = [*incident, *inbox.cards_of(name, CARDS_SHOWN)]
-    running, held = _in_progress(visit, service), list(holds.holds_of(visit, service))
+    running, held = _in_progress_cards(visit, service), list(holds.holds_of(visit, service))
     if quarantined:
         held.append(holds.quarantine_card(visit, name, list(quarantined), follows=update is not None))
-    versions = list(_versions(visit, service, releases, snapshots, quarantined))
+    versions = list(_version_rows(visit, service, releases, snapshots, quarantined))
     figures, usage_problem = plane.replicas.of(caller, name)
     return values | {
         "actions": [*values["actions"], *_further_actions(visit, service, versions, update)],
@@ -69,7 +69,7 @@ def overview(visit: Visit) -> Values:
             if not any(version.copy is each for version in versions)
         ],
         "hours": plane.strips.of(caller, [name])[name],
-        "chart": _chart(visit, name, releases),
+        "chart": _chart_values(visit, name, releases),
         "replicas": [(each, figures.get(each["id"])) for each in service["instances"][:REPLICAS_SHOWN]],
         "work_of": work_of,
         "restarts_replicas": len(service["instances"]) > 1 and may_act(visit, service) and not service["open_action"],
@@ -77,7 +77,7 @@ def overview(visit: Visit) -> Values:
     }
 
 
-def _incident(visit: Visit, name: str) -> list[Card]:
+def _incident_cards(visit: Visit, name: str) -> list[Card]:
     views = visit.plane.components.incidents.views
     if (current := views.of_service(visit.caller, name)) is None:
         return []
@@ -90,8 +90,8 @@ def _without_link_to(page: str, card: Card) -> Card:
     return replace(card, buttons=[each for each in card.buttons if each.page != page])
 
 
-def _in_progress(visit: Visit, service: core.Service) -> list[Card]:
-    """The release that is being rolled out or watched, or else another action that is running."""
+def _in_progress_cards(visit: Visit, service: core.Service) -> list[Card]:
+    """Return the card of the release that is rolling out or watched, or else of another running action."""
     name, action = service["name"], service["open_action"]
     if releases := visit.plane.releases.in_progress(visit.caller, name):
         return [replace(updates.progress_card(visit, releases, every_command=True), id="rollout", page="")]
@@ -128,7 +128,7 @@ def _notes(service: core.Service, quarantined: Mapping[str, str], *, is_explaine
     return [note for note in dict.fromkeys(own) if note and not any(each in note for each in carded)]
 
 
-def _versions(
+def _version_rows(
     visit: Visit,
     service: core.Service,
     releases: Sequence[TimelineEntry],
@@ -177,7 +177,7 @@ def _further_actions(
         yield Button(label="Copy its data now", form="/page/snapshot", fields={"target": name}, icon="database")
 
 
-def _chart(visit: Visit, name: str, releases: Sequence[TimelineEntry]) -> Values:
+def _chart_values(visit: Visit, name: str, releases: Sequence[TimelineEntry]) -> Values:
     plane, caller, recent = visit.plane, visit.caller, Page(target=name, limit=MARKS_MAX)
     marks = [
         (each.at, short(each.name, visit.names)) for each in releases if not each.action and each is not releases[-1]

@@ -58,18 +58,20 @@ def board(visit: Visit) -> Values:
         members.sort(key=lambda each: not (each.service in items and items[each.service]["holds"]))
     visit.learn_names({members[0].service for members in lists["available"][:shown] if members[0].approval} | busy)
     reasons = Counter(_hold_of(members[0]) or "paused" for members in lists["held"])
-    rows = [(members[0].at, _past(visit, members)) for members in _by_application(past.items)]
+    rows = [(members[0].at, _past_release_row(visit, members)) for members in _by_application(past.items)]
     return {
         "follows": bool(states.updates),
         "checked_at": states.checked_at,
         "checking": states.checking,
         "may_check": bool(states.updates) and caller.may_somewhere(Role.OPERATOR),
-        "problems": list(_problems(states.updates))[:shown],
-        "unprotected": _questions(visit, shown),
-        "rollbacks": _rollbacks(visit, shown),
+        "problems": list(_problem_cards(states.updates))[:shown],
+        "unprotected": _unprotected_data_cards(visit, shown),
+        "rollbacks": _pending_rollback_cards(visit, shown),
         "running": [progress_card(visit, members) for members in running],
         **{
-            name: [_card(visit, items[each[0].service], each) for each in found[:shown] if each[0].service in items]
+            name: [
+                _update_card(visit, items[each[0].service], each) for each in found[:shown] if each[0].service in items
+            ]
             for name, found in lists.items()
         },
         "totals": {name: len(found) for name, found in lists.items()},
@@ -80,15 +82,18 @@ def board(visit: Visit) -> Values:
     }
 
 
-def _rollbacks(visit: Visit, shown: int) -> list[Card]:
-    """The rollbacks that wait for approval. A pending update is on the card of that update."""
+def _pending_rollback_cards(visit: Visit, shown: int) -> list[Card]:
+    """Return the cards of rollbacks that await approval. A pending update is on that update's own card."""
     pending = [each for each in visit.pending.values() if each["kind"] == Kind.ROLLBACK][:shown]
     visit.learn_names(each["target"] for each in pending)
     return [cards.approval_card(each) for each in pending]
 
 
-def _questions(visit: Visit, shown: int) -> list[Card]:
-    """A card for each service whose update would ask about data without a copy, and one that answers for them all."""
+def _unprotected_data_cards(visit: Visit, shown: int) -> list[Card]:
+    """Return a card for each service whose update needs approval because some data gets no copy.
+
+    If the caller may approve several, a last card approves them all.
+    """
     asked = visit.plane.components.protection.questions(visit.caller)["items"][:shown]
     declared = ((each, visit.plane.fleet.declaration(each["service"])) for each in asked)
     allowed = [each for each, service in declared if service and visit.caller.may(Role.APPROVER, service.group)]
@@ -121,7 +126,7 @@ def _always(label: str, questions: Sequence[Item]) -> Button:
 
 
 def _hold_of(update: Update) -> str:
-    """Why an update needs no attention: `failed`, or a person's choice. It is "" for any other."""
+    """Return why an update needs no attention (`failed`, or a person's choice), or else ""."""
     return "failed" if update.state is UpdateState.FAILED else (update.choice or "").replace("_", " ")
 
 
@@ -153,8 +158,8 @@ def _by_application(releases: Iterable[FleetRelease]) -> list[list[FleetRelease]
     return list(groups.values())
 
 
-def _name_of(visit: Visit, services: Sequence[str]) -> tuple[str, str]:
-    """The name of a service or of an application, and the application's members."""
+def _display_name_and_members(visit: Visit, services: Sequence[str]) -> tuple[str, str]:
+    """Return the display name of a service or an application, and the application's members."""
     declared = visit.plane.fleet.declaration(services[0])
     if len(services) == 1:
         return services[0], ""
@@ -163,8 +168,8 @@ def _name_of(visit: Visit, services: Sequence[str]) -> tuple[str, str]:
     return declared.application, listed(sorted(name.removeprefix(f"{declared.application}-") for name in services))
 
 
-def _problems(updates: Sequence[Update]) -> Iterator[Card]:
-    """One card for each cause, however many services it affects."""
+def _problem_cards(updates: Sequence[Update]) -> Iterator[Card]:
+    """Yield one card for each cause of failed update checks, however many services it affects."""
     services = defaultdict[str, list[str]](list)
     for update in updates:
         if update.state is UpdateState.ERROR and not update.available:
@@ -181,9 +186,9 @@ def _problems(updates: Sequence[Update]) -> Iterator[Card]:
 
 
 def progress_card(visit: Visit, members: Sequence[FleetRelease], *, every_command: bool = False) -> Card:
-    """An application's release, at the step of the member that is furthest behind."""
+    """Build the card of an application's running release, at the step of the member furthest behind."""
     release = max(members, key=lambda each: sum(step.state != "succeeded" for step in each.steps))
-    name, others = _name_of(visit, [each.service for each in members])
+    name, others = _display_name_and_members(visit, [each.service for each in members])
     lines, buttons, rollout = [], [], None
     if visit.plane.fleet.declares(release.service):
         rollout = visit.plane.components.rollout_progress.of(visit.caller, release.service, fresh=False)
@@ -209,7 +214,7 @@ def progress_card(visit: Visit, members: Sequence[FleetRelease], *, every_comman
     )
 
 
-def _past(visit: Visit, members: Sequence[FleetRelease]) -> Past:
+def _past_release_row(visit: Visit, members: Sequence[FleetRelease]) -> Past:
     release = next((each for each in members if each.problem), None) or members[0]
     release = next((each for each in members if UPDATE_OUTCOMES[each.result][1] == "bad"), release)
     label, tone = UPDATE_OUTCOMES[release.result]
@@ -221,7 +226,7 @@ def _past(visit: Visit, members: Sequence[FleetRelease]) -> Past:
         badge = Badge("warn", badge.label, "undo-2")
     elif release.result is Result.UPDATED and release.is_rollback:
         badge = Badge("quiet", "Rolled back", "undo-2")
-    name, others = _name_of(visit, [each.service for each in members])
+    name, others = _display_name_and_members(visit, [each.service for each in members])
     if release.result is Result.UPDATED or has_failed_rollback:  # the label names what that person did
         people = release.people.deployed_by and f"by {release.people.deployed_by}"
     else:
@@ -237,7 +242,7 @@ def _choice(label: str, update: Item, choice: str, confirm: str = "") -> Button:
 
 
 def _lift_button(visit: Visit, update: Item) -> Button:
-    """It lifts the holds that the card shows, and never a pause, which has a button of its own."""
+    """Build the button that lifts the holds on an update's card. A pause has its own button, and stays."""
     shown = [each for each in update["holds"] if each["cause"] != HoldCause.PAUSED]
     causes = sorted({each["cause"] for each in shown})
     warnings = [holds.of_other(visit, each["author"], f"hold: {each['reason']}") for each in shown]
@@ -257,17 +262,17 @@ def pause_button(visit: Visit, update: Item) -> Button:
 
 
 def cards_of_service(visit: Visit, update: Item | None) -> list[Card]:
-    """The card of a service's update, unless its approval, its rollout or its quarantine has one."""
+    """Return the card of a service's update, unless its approval, rollout or quarantine has a card."""
     if update is None or update["approval"] in visit.pending or update["state"] in ("updating", "failed"):
         return []
     has_news = update["available"] or update["paused_by"] or update["state"] == "error"
-    return [replace(_card(visit, update, ()), page="")] if has_news else []
+    return [replace(_update_card(visit, update, ()), page="")] if has_news else []
 
 
-def _card(visit: Visit, update: Item, members: Sequence[Update]) -> Card:
+def _update_card(visit: Visit, update: Item, members: Sequence[Update]) -> Card:
     """The card of an application's update. `members` has the stored states, which may be from before an outage."""
     service, names = update["service"], update["version_names"]
-    name, others = _name_of(visit, [each.service for each in members] or [service])
+    name, others = _display_name_and_members(visit, [each.service for each in members] or [service])
     may = visit.may_operate(service)
     card = Card(id=f"update-{service}", page=f"/services/{service}", aside=others, help_for=[update["reason"]])
     if members and members[0].available and not update["available"]:

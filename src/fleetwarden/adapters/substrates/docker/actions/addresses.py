@@ -36,7 +36,10 @@ _CONFINED: Json = {"AutoRemove": True, "ReadonlyRootfs": True, "CapDrop": ["ALL"
 
 
 def assigned(inspection: Json) -> dict[str, str]:
-    """A container's dynamic IPv4 addresses, by network. The default bridge resolves no names."""
+    """Return a container's dynamic IPv4 addresses, by network.
+
+    The default bridge is left out, because it resolves no names.
+    """
     return {
         name: network["IPAddress"]
         for name, network in (inspection["NetworkSettings"]["Networks"] or {}).items()
@@ -45,18 +48,22 @@ def assigned(inspection: Json) -> dict[str, str]:
 
 
 def inherited(inspection: Json) -> dict[str, str]:
-    """Those of the container that this one replaces."""
+    """Return the addresses of the container's predecessor, by network, as recorded in a label."""
     return dict(json.loads((inspection["Config"].get("Labels") or {}).get(labels.ADDRESSES, "{}")))
 
 
 def before_stop(rollout: Rollout, container_id: str) -> dict[str, str]:
-    """Those of a replica that the rollout has stopped for a snapshot."""
+    """Return the addresses that a replica had before the rollout stopped it for a snapshot."""
     known = rollout.containers.get(container_id)
     return {} if known is None else dict(known.addresses)
 
 
 def to_keep(inspection: Json, *, rollback: bool) -> dict[str, str]:
-    """For its replacement. A release that has crashed may have lost the addresses that its dependants know."""
+    """Return the addresses that the container's replacement should get, by network.
+
+    A release that has crashed may have lost the addresses that its dependants know, so the inherited addresses are used
+    then.
+    """
     current = assigned(inspection)
     return current | inherited(inspection) if not current or (rollback and inspection["RestartCount"]) else current
 
@@ -67,26 +74,29 @@ def cached_by(dependants: Collection[str]) -> str:
 
 
 def dependants(container: Container, listed: Sequence[Listed]) -> list[str]:
-    """The running containers that depend on its Compose service."""
+    """Return the names of the running containers that depend on this container's Compose service."""
     own = labels.specs_of(container.name, container.labels)[-1]
     return [each.name for each in listed if each.state == "running" and own in labels.dependencies(each.labels or {})]
 
 
 @contextmanager
 def reserved(endpoint: Endpoint, wanted: Mapping[str, str], container: Container, wait_s: float) -> Iterator[None]:
-    """Within this block, each wanted address that is free is the next one that its network assigns."""
+    """Reserve addresses: within this block, each network assigns its wanted address next, if it is free."""
     until = endpoint.clock.monotonic() + min(SETTLE_S, wait_s)
     freed_at = _address_freed_at(endpoint, container) if wanted else 0
     with ExitStack() as placeholders:
         for name, address in () if endpoint.engine.is_podman else wanted.items():  # Podman assigns them in turn
             with suppress(EngineError, ValueError):
-                _reserve(endpoint, name, IPv4Address(address), container, placeholders, until, freed_at)
+                _reserve_address(endpoint, name, IPv4Address(address), container, placeholders, until, freed_at)
         yield
 
 
 @contextmanager
 def released(endpoint: Endpoint, container: Container, wait_s: float) -> Iterator[None]:
-    """For a stop. A container that started meanwhile would take the freed address in place of its own."""
+    """Mark the container as stopping during the block, so that address reservations wait for it.
+
+    Otherwise a container that started meanwhile would take the freed address in place of its own.
+    """
     locked = endpoint.addressing.acquire(timeout=max(0, min(START_S, wait_s)))
     endpoint.stopping.add(container.id)
     if locked:
@@ -98,7 +108,10 @@ def released(endpoint: Endpoint, container: Container, wait_s: float) -> Iterato
 
 
 def _address_freed_at(endpoint: Endpoint, container: Container) -> Micros:
-    """When the container or its predecessor last ended. 0 if that is unknown, or a dependant expects its address."""
+    """Return the time at which the container or its predecessor last exited, and so freed its address.
+
+    Return 0 if that time is unknown, or if a dependant expects the address.
+    """
     last_holder = container.id if container.started_at else container.labels.get(labels.REPLACES)
     entry = next((each for each in endpoint.listed if each.id == last_holder), None)
     found = None if entry is None or dependants(container, endpoint.listed) else endpoint.inventory.details(entry)
@@ -106,11 +119,14 @@ def _address_freed_at(endpoint: Endpoint, container: Container) -> Micros:
 
 
 def _may_know_address(endpoint: Endpoint, neighbour: Listed, freed_at: Micros) -> bool:
-    """A container that has started since, such as a database after its copy, cannot have cached it."""
+    """Whether the neighbour may have cached the address that was freed at `freed_at`.
+
+    A container that has started since then, such as a database after its copy, cannot have cached it.
+    """
     return not freed_at or (found := endpoint.inventory.details(neighbour)) is None or found.started_at <= freed_at
 
 
-def _reserve(
+def _reserve_address(
     endpoint: Endpoint,
     name: str,
     wanted: IPv4Address,
@@ -119,12 +135,15 @@ def _reserve(
     until: float,
     freed_at: Micros,
 ) -> None:
-    """Waits for the neighbours that are about to free an address: those that are being stopped, or keep crashing."""
+    """Fill the free addresses below `wanted` with placeholders, so that the network assigns it next.
+
+    Wait for the neighbours that are about to free an address because they are being stopped or keep crashing.
+    """
     engine, own, unusable = endpoint.engine, list[str](), set[str]()
     while True:
         stopping = set(endpoint.stopping)
         network = engine.get(f"/networks/{name}")
-        holders = _holders(network, endpoint.listed)
+        holders = _address_holders(network, endpoint.listed)
         neighbours = [each for each in endpoint.listed if each.id in holders.values()]
         is_known = len(neighbours) + len(own) < len(holders)  # by a container that the list lacks
         if not (is_known or any(_may_know_address(endpoint, each, freed_at) for each in neighbours)):
@@ -139,7 +158,7 @@ def _reserve(
             wanted = next(each for each in above if each not in holders)
         images = list(dict.fromkeys((container.image_id, *(each.image_id for each in neighbours))))[:IMAGES_MAX]
         image_id = next((each for each in images if each not in unusable), "")
-        if image_id and len(own) < PLACEHOLDERS_MAX and _free_below(network, wanted, holders):
+        if image_id and len(own) < PLACEHOLDERS_MAX and _free_addresses_below(network, wanted, holders):
             if placeholder := _occupy(engine, network, len(own), image_id, placeholders):
                 own.append(placeholder)
             else:
@@ -153,8 +172,11 @@ def _reserve(
             return
 
 
-def _holders(network: Json, listed: Sequence[Listed]) -> dict[IPv4Address, str]:
-    """The container with each address. At the end of its stop, the engine lists it under its endpoint's id."""
+def _address_holders(network: Json, listed: Sequence[Listed]) -> dict[IPv4Address, str]:
+    """Return the id of the container that has each address in the network.
+
+    At the end of a container's stop, the engine lists it under its endpoint's id.
+    """
     ids = {each.name: each.id for each in listed}
     return {
         IPv4Interface(each["IPv4Address"]).ip: ids.get(each["Name"], key) if key.startswith("ep-") else key
@@ -175,8 +197,11 @@ def _just_crashed(endpoint: Endpoint, neighbour: Listed) -> bool:
     return found.state == "restarting" or endpoint.clock.now() - found.started_at < SETTLE_S * SECOND
 
 
-def _free_below(network: Json, wanted: IPv4Address, taken: Collection[IPv4Address]) -> list[IPv4Address]:
-    """Empty if there are too many, or if no other container could know the wanted one."""
+def _free_addresses_below(network: Json, wanted: IPv4Address, taken: Collection[IPv4Address]) -> list[IPv4Address]:
+    """Return the free addresses that the network would assign before `wanted`.
+
+    The list is empty if there are too many, or if no other container could know the wanted address.
+    """
     if network.get("Driver") != "bridge" or not (used := set(map(str, taken))):
         return []
     for pool in network["IPAM"].get("Config") or ():

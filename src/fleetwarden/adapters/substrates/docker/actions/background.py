@@ -24,7 +24,7 @@ class Background:
         self._outputs: dict[tuple[str, str], str] = {}
 
     def begin(self, key: str, name: str, call: Callable[[], str], *, quick_s: float = QUICK_S) -> None:
-        """Raises what the call raises within `quick_s`."""
+        """Start the call on its own thread. If it fails within `quick_s`, raise its exception here."""
         future: Future[str] = Future()
 
         def run() -> None:

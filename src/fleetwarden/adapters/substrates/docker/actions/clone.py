@@ -29,17 +29,18 @@ def replacement(
     hold_aliases: bool = False,
     back_to: Mapping[str, Any] | None = None,
 ) -> Json:
-    """The same container with its volumes and addresses, less what it inherited from the `defaults` of its image.
+    """Return the create request for a container's replacement, with the same volumes and addresses.
 
-    If those are unknown, it keeps what the Compose files declare, and without them everything.
-    A rollback, to an image with the defaults `back_to`, leaves out the volumes that the release's image has added.
+    Settings inherited from the `defaults` of the old image are left out. If the defaults are unknown, the request keeps
+    what the Compose files declare, and without those files everything. A rollback, to an image with the defaults
+    `back_to`, leaves out the volumes that the release's image has added.
     """
     source = _with_addresses(source, declared) if podman.is_podman(source) else source
-    body = _copy(source, same_replica=True, macs=declared.macs, hold_aliases=hold_aliases)
+    body = _create_request_from(source, same_replica=True, macs=declared.macs, hold_aliases=hold_aliases)
     if defaults is None and not declared.problem:
         defaults = defaults_of(source["Config"] | {"Labels": {}})
     if defaults is not None:
-        _subtract(body, defaults, declared)
+        _remove_image_defaults(body, defaults, declared)
     host = body["HostConfig"]
     volumes = {mount["Destination"]: mount for mount in source["Mounts"] if mount["Type"] == "volume"}
     for bind in host["Binds"]:
@@ -66,14 +67,15 @@ def _with_addresses(source: Json, declared: Declared) -> Json:
 
 
 def anonymous_volumes(source: Json) -> dict[str, str]:
-    """Their names by destination."""
+    """Return the names of a container's anonymous volumes, by destination."""
     return {mount["Destination"]: mount["Name"] for mount in source["Mounts"] if _is_anonymous(mount)}
 
 
 def as_earlier(source: Json, earlier: Json, volumes: Mapping[str, str]) -> Json:
-    """The inspection that a container would have with the configuration of an earlier one, perhaps of another replica.
+    """Return the inspection that `source` would have with the configuration of an earlier container.
 
-    It has these anonymous `volumes`, and keeps its identity and its references to other containers.
+    The earlier container may be of another replica. The result has the anonymous `volumes`, and keeps the identity of
+    `source` and its references to other containers.
     """
     body: Json = deepcopy(earlier) | {"Id": source["Id"], "Name": source["Name"]}
     config, host, now = body["Config"], body["HostConfig"], source["HostConfig"]
@@ -100,8 +102,8 @@ def as_earlier(source: Json, earlier: Json, volumes: Mapping[str, str]) -> Json:
 
 
 def sibling(source: Json, number: int) -> Json:
-    """Another replica of a Compose service, with anonymous volumes of its own."""
-    body = _copy(source, same_replica=False)
+    """Return the create request for another Compose replica, with anonymous volumes of its own."""
+    body = _create_request_from(source, same_replica=False)
     _forget_anonymous_volumes(body["HostConfig"])
     body["Labels"][labels.NUMBER] = str(number)
     return body
@@ -124,7 +126,7 @@ def _forget_anonymous_volumes(host: Json) -> None:
 
 
 def changed(old: Json, new: Json) -> list[str]:
-    """The settings that differ between two inspections, of those that an image can supply."""
+    """Return the names of the settings that an image can supply and that differ between two inspections."""
     return [
         name
         for name in (*SCALARS, "Entrypoint", "Cmd")
@@ -138,7 +140,10 @@ def with_image(body: Json, *, version: str, image_id: str, tag_moved: bool, key:
 
 
 def with_successors(body: Json, listed: Iterable[Listed]) -> Json:
-    """Compose stores `volumes_from` as container ids.  Follow those that the plane has replaced since."""
+    """Point the request's `VolumesFrom` at the successors of containers that the plane has replaced.
+
+    Compose stores `volumes_from` as container ids, which a replacement changes.
+    """
     names = {
         former: labels.replica_name(entry.name)
         for entry in listed
@@ -149,7 +154,9 @@ def with_successors(body: Json, listed: Iterable[Listed]) -> Json:
     return {**body, "HostConfig": body["HostConfig"] | {"VolumesFrom": current}}
 
 
-def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_aliases: bool = False) -> Json:
+def _create_request_from(
+    source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_aliases: bool = False
+) -> Json:
     body: Json = deepcopy({**source["Config"], "HostConfig": source["HostConfig"]})
     host = body["HostConfig"]
     mode = host["NetworkMode"]
@@ -161,7 +168,7 @@ def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_
         del body["Hostname"]
     if mode.startswith("container:"):
         body.pop("ExposedPorts", None)
-    networks = _networks(source, same_replica=same_replica)
+    networks = _network_settings(source, same_replica=same_replica)
     # Config holds a declared MAC, but on some engines also one that was generated from the IP address.
     mac = body.pop("MacAddress", "")
     if mac and networks and same_replica and mac not in _generated_macs(source):
@@ -183,8 +190,8 @@ def _copy(source: Json, *, same_replica: bool, macs: Collection[str] = (), hold_
     return body
 
 
-def _networks(source: Json, *, same_replica: bool) -> dict[str, Json]:
-    """The declared settings of each attachment, the primary network first."""
+def _network_settings(source: Json, *, same_replica: bool) -> dict[str, Json]:
+    """Return the declared settings of each attached network, the primary network first."""
     mode = source["HostConfig"]["NetworkMode"]
     primary = "bridge" if mode == "default" else mode
     attached = source["NetworkSettings"]["Networks"] or {}
@@ -204,8 +211,11 @@ def _generated_macs(source: Json) -> set[str]:
     return {"02:42:" + bytes(map(int, address.split("."))).hex(":") for address in addresses if address}
 
 
-def _inherited(env: list[str], defaults: list[str]) -> list[str]:
-    """Docker appends an image's variables, in their order, to those that were given. Podman keeps no order."""
+def _inherited_variables(env: list[str], defaults: list[str]) -> list[str]:
+    """Return the entries at the end of `env` that the container inherited from its image.
+
+    Docker appends an image's variables, in their order, to those that were given. Podman keeps no order.
+    """
     inherited, remaining = [], list(defaults)
     for entry in reversed(env):
         if entry not in remaining:
@@ -215,8 +225,11 @@ def _inherited(env: list[str], defaults: list[str]) -> list[str]:
     return inherited
 
 
-def _subtract(body: Json, defaults: Defaults, declared: Declared) -> None:
-    """The engine merges an image's defaults into Config, where they would override those of the next image."""
+def _remove_image_defaults(body: Json, defaults: Defaults, declared: Declared) -> None:
+    """Remove the settings that the request has inherited from the old image.
+
+    The engine merges an image's defaults into Config, where they would override those of the next image.
+    """
     inherited, implied = list(SCALARS), podman.IMPLIED if podman.is_podman(body) else {}
     if "Entrypoint" not in declared.settings and defaults.has("Entrypoint", body["Entrypoint"]):
         del body["Entrypoint"]
@@ -226,7 +239,7 @@ def _subtract(body: Json, defaults: Defaults, declared: Declared) -> None:
         if key not in declared.settings and (unset or defaults.has(key, body.get(key))):
             body.pop(key, None)
     of_image = defaults.variables_among(env := body.get("Env") or [])
-    dropped = _inherited(env, of_image) if declared.problem and not podman.is_podman(body) else of_image
+    dropped = _inherited_variables(env, of_image) if declared.problem and not podman.is_podman(body) else of_image
     body["Env"] = [entry for entry in env if entry not in dropped or entry.partition("=")[0] in declared.environment]
     published = body["HostConfig"].get("PortBindings") or {}
     given = {"Labels": declared.labels, "Volumes": (), "ExposedPorts": published, "Healthcheck": declared.health}

@@ -110,7 +110,10 @@ class ContainerActions:
             operation.completed.append(f"{'stopped' if replica is kept else 'removed'} {replica.name}{finishing}")
 
     def _supersede(self, finishing: Replica, *, keep: bool = False) -> None:
-        """The template of a service at zero cannot start while it still finishes its work, so it is removed instead."""
+        """Mark a replica that is still finishing its work for removal, unless `keep` is set.
+
+        The template of a service at zero cannot start while it finishes its work, so it is removed instead.
+        """
         if not keep:
             self._endpoint.state.update(finishing.container.id, own_cause=ExitCause.REMOVED)
 
@@ -125,7 +128,10 @@ class ContainerActions:
             self._operation.completed.append(f"stopped {replica.name}")
 
     def _scale(self, wanted: int, *, start_all: bool) -> None:
-        """Healthy replicas of the request's revision stay.  At zero one stays, stopped, as the next template."""
+        """Add or remove containers to reach the wanted replica count.
+
+        Healthy replicas of the request's revision stay. At zero, one container stays, stopped, as the next template.
+        """
         operation = self._operation
         revision = operation.call.request.revision
         named = [each for each in self._replicas if revision is None or each.settled.revision.matches(revision)]

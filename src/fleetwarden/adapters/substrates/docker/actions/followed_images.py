@@ -26,10 +26,11 @@ REMOVE_S = 60.0
 
 
 @lru_cache(maxsize=2_048)
-def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoch: int) -> RunningImage:
-    """It is read again in each image epoch, since a pull can give an image another digest.
+def _inspect_image(engine: Engine, image_id: str, version: str, platform: str, _epoch: int) -> RunningImage:
+    """Read an image's digests, platform and version from the engine.
 
-    With the containerd image store, an image that has lost its tag has no digests, or no record, but its id is one.
+    The image is read again in each image epoch, since a pull can give it another digest. With the containerd image
+    store, an image that has lost its tag has no digests, or no record, but its id is a digest.
     """
     body = engine.find(f"/images/{image_id}/json") or {}
     unproven = not proves_pull(engine, body)
@@ -45,11 +46,11 @@ def _inspected(engine: Engine, image_id: str, version: str, platform: str, _epoc
 
 
 def _running(endpoint: Endpoint, image_id: str, version: str, platform: str) -> RunningImage:
-    return _inspected(endpoint.engine, image_id, version, platform, endpoint.events.image_epoch(image_id))
+    return _inspect_image(endpoint.engine, image_id, version, platform, endpoint.events.image_epoch(image_id))
 
 
 def image_of_containers(endpoint: Endpoint, replicas: Sequence[Replica]) -> RunningImage:
-    """That of the oldest replica. A proxy may hide images."""
+    """Describe the image of the oldest replica. If a proxy hides images, the result is unproven."""
     oldest = min((each.settled for each in replicas), key=lambda container: container.created_at)
     try:
         image = _running(endpoint, oldest.image_id, oldest.version, oldest.platform)
@@ -67,7 +68,10 @@ def _node_platform(engine: Engine, node: str) -> str:
 
 
 def image_of_swarm(endpoint: Endpoint, swarm: SwarmService) -> RunningImage:
-    """The template names the digest, unless the service was created without asking the registry."""
+    """Describe the image that a Swarm service runs.
+
+    The template names the digest, unless the service was created without querying the registry.
+    """
     digests = tuple(filter(None, [digest_in(swarm.image)]))
     image = RunningImage(digests=digests, unproven=not digests)
     with suppress(EngineError):
@@ -117,7 +121,9 @@ def old_image_removals(endpoint: Endpoint, selector: str) -> Iterator[ImageChang
     used = {entry["ImageID"] for entry in endpoint.engine.get("/containers/json", all=1)} if old else set()
     for image_id in sorted(old.keys() - used):
         yield ImageChange(
-            f"remove the image {old[image_id]}", partial(_remove, endpoint, image_id, old[image_id]), removes=True
+            f"remove the image {old[image_id]}",
+            partial(_remove_pulled_image, endpoint, image_id, old[image_id]),
+            removes=True,
         )
 
 
@@ -125,8 +131,8 @@ def _repository(version: str) -> str:
     return reference.repository if (reference := parse_reference(version)) else ""
 
 
-def _remove(endpoint: Endpoint, image_id: str, version: str) -> None:
-    """A removal that the engine has refused is not tried again."""
+def _remove_pulled_image(endpoint: Endpoint, image_id: str, version: str) -> None:
+    """Remove a pulled image by its references. A removal that the engine has refused is not retried."""
     answered = True
     try:
         for reference in (unpinned(version), version):

@@ -39,7 +39,7 @@ def check_scalable(spec: DockerSpec, template: Container) -> None:
 
 
 def check_containers(request: ActionRequest, service: Service, endpoint: Endpoint) -> None:
-    """Uses the endpoint's latest read."""
+    """Raise Refused if the request cannot run on the containers, as of the endpoint's latest read."""
     spec = spec_of(service)
     replicas, kind = endpoint.last.get(spec.selector, ()), request.kind
     for replica in replicas:
@@ -81,7 +81,10 @@ def _check_start_hook(spec: DockerSpec, template: Container, declared: Declared 
 
 
 def _is_repair(kind: str, replica: Replica) -> bool:
-    """Completing one's own replacement is none, and nor is the restart that a dependency's has made due."""
+    """Whether this kind of action on the replica counts as a repair.
+
+    Completing the plane's own replacement does not count, nor does a restart that a dependency's restart made due.
+    """
     if kind == Kind.START:
         return replica.cause is ExitCause.ENGINE_SHUTDOWN
     return kind == Kind.RESTART and not (replica.interrupted or replica.restart_due)
@@ -101,7 +104,7 @@ def _check_replaceable(
         raise Refused(UNANSWERED, code="not_ready")
     replaces = request.kind in ROLLOUTS or order.starts_first(service, first, declared)
     if replaces and (tie := _tied_to(spec, replicas, endpoint)):
-        raise Refused(f"{tie} {replicas[0].name}; {_by_hand(request, first)}", code="unsupported")
+        raise Refused(f"{tie} {replicas[0].name}; {_manual_replacement_hint(request, first)}", code="unsupported")
     if request.kind == Kind.ROLLBACK and (wanted := revision or _named(request)).definition:
         image = image_in(wanted.definition)
         if image in endpoint.pruned.get(spec.selector, ()) and not endpoint.state.source(image):
@@ -124,8 +127,11 @@ def _tied_to(spec: DockerSpec, replicas: Sequence[Replica], endpoint: Endpoint) 
     return next((f"{replica_name(name)} has a legacy link to" for name in linkers), "")
 
 
-def _by_hand(request: ActionRequest, owner: Container) -> str:
-    """How to replace containers that are tied together. An update names no digest, which would pin the image."""
+def _manual_replacement_hint(request: ActionRequest, owner: Container) -> str:
+    """Return instructions for manually replacing containers that are tied together.
+
+    For an update they name no digest, which would pin the image.
+    """
     version = str(request.params.get("version", "")) if request.kind in ROLLOUTS else ""
     version = unpinned(version) if request.source == Source.FOLLOW else version
     if NUMBER not in owner.labels:
@@ -140,7 +146,7 @@ def _named(request: ActionRequest) -> Revision:
 
 
 def configuration_difference(endpoint: Endpoint, spec: DockerSpec, revision: Revision, container: Container) -> str:
-    """For a revision whose configuration the plane does not have."""
+    """Explain how a container differs from a revision whose configuration the plane does not have."""
     recorded = endpoint.state.settings(spec.selector, revision)
     names = (
         "its configuration" if recorded is None else ", ".join(configuration.differences(recorded, container.settings))
@@ -206,7 +212,10 @@ def check_swarm(request: ActionRequest, declared: Service, service: SwarmService
 
 
 def _check_pullable(version: str, service: SwarmService, engine: Engine) -> None:
-    """Swarm does not show the login that it has stored, so only a failed pull tells that it is missing or expired."""
+    """Refuse a stop-first update of a Swarm service whose nodes probably cannot pull the image.
+
+    Swarm does not show its stored login, so only a failed pull reveals that the login is missing or expired.
+    """
     if not (service.stops_first and service.running and service.earlier_pull_error) or service.written_by_other:
         return
     try:

@@ -16,12 +16,15 @@ POLL_S = 0.1
 
 
 def post_start(operation: Operation, container: Container) -> str:
-    """Returns why a hook failed, or ""."""
+    """Run the container's `post_start` hooks. Return the reason why a hook failed, or ""."""
     return _run(operation, container, "post_start", _declared(operation, container).post_start, HOOK_S)
 
 
 def pre_stop(operation: Operation, container: Container, *, may_refuse: bool = False) -> str:
-    """Returns why a hook failed, or "". With `may_refuse`, one that exits with an error raises Refused."""
+    """Run the `pre_stop` hooks of a running container. Return the reason why a hook failed, or "".
+
+    With `may_refuse`, a hook that exits with an error raises Refused.
+    """
     hooks = _declared(operation, container).pre_stop if container.state == "running" else ()
     within_s = HOOK_S if container.health != "unhealthy" else max(1, container.repair_timeout_s)
     return _run(operation, container, "pre_stop", hooks, within_s, may_refuse=may_refuse)

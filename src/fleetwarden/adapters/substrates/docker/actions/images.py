@@ -29,7 +29,7 @@ def local_id(engine: Engine, reference: str) -> str:
 
 
 def defaults(endpoint: Endpoint, image_id: str) -> Defaults | None:
-    """Those that were recorded, or else those that the engine shows now. None if they are unknown."""
+    """Return an image's default settings, as recorded or else from the engine, or None if unknown."""
     known = endpoint.state.defaults(image_id)
     if known is None and (config := config_of(endpoint.engine.find(f"/images/{image_id}/json"))) is not None:
         endpoint.state.record_defaults(
@@ -83,13 +83,16 @@ def deployable(endpoint: Endpoint, service: Service, replicas: Sequence[Replica]
 
 
 def container_image(operation: Operation, pinned: str = "") -> str:
-    """The id of the image that a definition names, or else the request's version. "" if that has to be pulled."""
+    """Return the id of the image that a definition, or else the request's version, names.
+
+    Return "" if the image has to be pulled.
+    """
     if named := pinned or operation.revision.definition:
-        return _present(operation, image_in(named))
+        return _require_available(operation, image_in(named))
     if operation.call.request.kind == Kind.ROLLBACK:
-        return _present(operation, recorded(operation.endpoint, operation.spec.selector, operation.version))
+        return _require_available(operation, recorded(operation.endpoint, operation.spec.selector, operation.version))
     running = operation.endpoint.last[operation.spec.selector][0].container
-    return _id_for(operation.engine, operation.version, pinned_platform(operation, running))
+    return _local_id_for_platform(operation.engine, operation.version, pinned_platform(operation, running))
 
 
 def pinned_platform(operation: Operation, container: Container) -> str:
@@ -102,8 +105,11 @@ def _platform(engine: Engine, container: Container) -> str:
     return container.platform or platform_of(engine.find(f"/images/{container.image_id}/json") or {})
 
 
-def _id_for(engine: Engine, reference: str, platform: str) -> str:
-    """The id of an image that the engine has for this platform, or "". Before API 1.49 the query is ignored."""
+def _local_id_for_platform(engine: Engine, reference: str, platform: str) -> str:
+    """Return the id of the image if the engine has it for this platform, or "".
+
+    Before API 1.49, the engine ignores the platform in the query.
+    """
     if platform:
         wanted = json.dumps(dict(zip(_PLATFORM, platform.split("/"), strict=False)))
         found = engine.find(f"/images/{reference}/json", platform=wanted) or {}
@@ -113,24 +119,28 @@ def _id_for(engine: Engine, reference: str, platform: str) -> str:
 
 
 def platform_of(image: Json) -> str:
-    """From an image's inspection."""
+    """Return the platform in an image's inspection, as `os/architecture[/variant]`."""
     return "/".join(filter(None, (image.get(part) for part in ("Os", "Architecture", "Variant"))))
 
 
 def pull(operation: Operation, like: Container) -> str:
     """Pull the request's image for the platform of this container. Returns why that failed, or ""."""
-    engine, image = operation.engine, _wanted(operation)
+    engine, image = operation.engine, _requested_image_id(operation)
     reference = operation.endpoint.state.source(image) or operation.version
     try:
         platform = _platform(engine, like)
-        present = not image and _id_for(engine, reference, pinned_platform(operation, like))
+        present = not image and _local_id_for_platform(engine, reference, pinned_platform(operation, like))
         if present and (doubt := _why_not_published(engine, reference, platform)):
             return f"it may be a local build, since the registry did not confirm its digest ({doubt})"
         # Podman and the containerd store, which alone reports a container's platform, give a local build a source too.
         if image and (like.platform or engine.is_podman) and (doubt := _why_absent(engine, reference, platform)):
             return f"it may have been a local build: load or pull that image again; {doubt}"
         failure = _pull(engine, reference, platform)
-        found = local_id(engine, image) if image else _id_for(engine, reference, pinned_platform(operation, like))
+        found = (
+            local_id(engine, image)
+            if image
+            else _local_id_for_platform(engine, reference, pinned_platform(operation, like))
+        )
         if found and operation.call.service.follow is not None and digest_in(operation.version):
             operation.endpoint.state.record_pulled(found, operation.version)
         return failure or ("" if found else "the registry sent no image")
@@ -139,6 +149,7 @@ def pull(operation: Operation, like: Container) -> str:
 
 
 def _pull(engine: Engine, reference: str, platform: str) -> str:
+    """Pull an image, and return the error message, or "" on success."""
     failure = ""
     try:
         for progress in engine.pull(reference, platform):
@@ -159,7 +170,10 @@ def _why_not_published(engine: Engine, version: str, platform: str) -> str:
 
 
 def _why_absent(engine: Engine, pinned: str, platform: str) -> str:
-    """Why the registry does not confirm a digest, or "". A pull is the second choice, since it leaves a reference."""
+    """Return the reason why the registry does not confirm a digest, or "".
+
+    A pull is only the fallback, since it leaves a reference on the engine.
+    """
     try:
         engine.registry_digest(pinned)
     except EngineError as error:
@@ -168,7 +182,7 @@ def _why_absent(engine: Engine, pinned: str, platform: str) -> str:
     return ""
 
 
-def _wanted(operation: Operation) -> str:
+def _requested_image_id(operation: Operation) -> str:
     """The short id of the image that a request is bound to, or "" if its version decides."""
     last = operation.endpoint.state.image(operation.spec.selector, operation.version)
     rollback = operation.call.request.kind == Kind.ROLLBACK
@@ -191,7 +205,10 @@ def record_source(endpoint: Endpoint, selector: str) -> None:
 
 
 def registry_digests(image: Json, version: str) -> tuple[str, ...]:
-    """From an image's inspection. It may have been pushed elsewhere too: only the version's repository counts."""
+    """Return the digests that an image's inspection lists for the version's repository.
+
+    The image may have been pushed to other repositories too, whose digests do not count.
+    """
     own, found = parse_reference(version), map(parse_reference, image.get("RepoDigests") or ())
     return tuple(each.digest for each in found if each and own and each.repository == own.repository)
 
@@ -241,7 +258,8 @@ def recorded(endpoint: Endpoint, selector: str, version: str) -> str:
     return image
 
 
-def _present(operation: Operation, image: str) -> str:
+def _require_available(operation: Operation, image: str) -> str:
+    """Return the image's local id, or "" if its source is recorded for a pull. Otherwise raise Refused."""
     if not image:
         raise Refused("invalid definition; expected sha256:IMAGE+CONFIGURATION", code="unknown_version")
     found = local_id(operation.engine, image)

@@ -71,7 +71,10 @@ class Operation:
         headers: Mapping[str, bytes] | None = None,
         **query: object,
     ) -> Json:
-        """Raises NotCalled, NoResponse, or Refused if the engine rejects the write."""
+        """Send a write request to the engine, within the action's deadline.
+
+        Raises NotCalled, NoResponse, or Refused if the engine rejects the write.
+        """
         self.check_deadline()
         self.wrote = True
         try:
@@ -109,7 +112,7 @@ class Operation:
             self._end_run(container, cause, verb)
 
     def _end_run(self, container: Container, cause: ExitCause, verb: str) -> None:
-        """The cause is stored first, so that the exit is never taken for a manual stop."""
+        """Stop or restart a container, recording the cause first so that the exit is not seen as manual."""
         self.check_deadline()
         self.unlock(container)
         state, now = self.endpoint.state, self.endpoint.clock.now()
@@ -129,7 +132,10 @@ class Operation:
 
     @contextmanager
     def _without_restarts(self, container: Container) -> Iterator[None]:
-        """Podman ignores a stop between two runs, and restarts without backoff."""
+        """Suspend the container's restart policy for the duration of the block.
+
+        Podman ignores a stop between two runs, and restarts without backoff.
+        """
         path, state = f"/containers/{container.id}", self.endpoint.state
         try:
             self.write(f"{path}/update", {"RestartPolicy": {"Name": "no"}})

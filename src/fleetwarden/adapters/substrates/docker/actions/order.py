@@ -12,6 +12,7 @@ def wants_start_first(service: Service, declared: Declared | None) -> bool:
 
 
 def why_no_second_copy(service: Service, container: Container, declared: Declared | None) -> str:
+    """Return the reason why a second copy cannot run beside this container, or "" if it can."""
     if container.exclusive:
         return f"two copies cannot share its {container.exclusive}"
     if container.shares_ports or container.auto_remove:

@@ -13,7 +13,7 @@ _LOCK = Lock()  # the services of a project share one file
 
 
 def record_images(file: str, images: Mapping[str, str]) -> str:
-    """`images` is by service. Returns why the file was not updated, or ""."""
+    """Write each service's image to the override file. Return the reason for a failure, or ""."""
     path = Path(file)
     with _LOCK:
         try:

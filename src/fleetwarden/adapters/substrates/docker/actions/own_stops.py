@@ -7,7 +7,10 @@ from fleetwarden.domain.rollout_state import Rollout, Verb
 
 
 def recall(operation: Operation, rollout: Rollout) -> None:
-    """Call this when a plane first sees a rollout. Without it, the rollout would take its own stops for a person's."""
+    """Restore the endpoint's record of a rollout's stops from the store.
+
+    Call this when a plane first sees a rollout. Otherwise the rollout would take its own stops for manual stops.
+    """
     if not rollout.has_acted:
         return
     endpoint = operation.endpoint

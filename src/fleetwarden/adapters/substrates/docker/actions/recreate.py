@@ -36,7 +36,11 @@ from fleetwarden.domain.rollout_state import StoppedContainer
 
 
 def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}, *, beside: bool = False) -> None:
-    """`had` are the addresses of its last run. A start `beside` the old container is noted at its takeover."""
+    """Start or unpause a container, first connecting the networks and copying the files of a new one.
+
+    `had` gives the addresses of its last run. For a start `beside` the old container, a changed address is noted at the
+    takeover.
+    """
     body = _inspect(operation, container_id)
     operation.unlock(Container.from_inspection(body))
     if body["State"]["Status"] == "created":
@@ -49,13 +53,18 @@ def start(operation: Operation, container_id: str, had: Mapping[str, str] = {}, 
         operation.write(f"/containers/{container_id}/unpause")
     elif not body["State"]["Running"]:
         wanted = addresses.inherited(body) if body["State"]["Status"] == "created" else had
-        with _keeping(operation, body, wanted, notes=not beside):
+        with _keeping_addresses(operation, body, wanted, notes=not beside):
             operation.write(f"/containers/{container_id}/start")
 
 
 @contextmanager
-def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str], *, notes: bool = True) -> Iterator[None]:
-    """The container gets the wanted addresses within this block, or else the outcome names its dependants."""
+def _keeping_addresses(
+    operation: Operation, body: Json, wanted: Mapping[str, str], *, notes: bool = True
+) -> Iterator[None]:
+    """Reserve the wanted addresses for a container that starts within this block.
+
+    If the container does not get them, the outcome names its dependants.
+    """
     operation.check_deadline()
     listed, container = operation.endpoint.listed, Container.from_inspection(body)
     alone = operation.endpoint.addressing if wanted else nullcontext()
@@ -66,7 +75,7 @@ def _keeping(operation: Operation, body: Json, wanted: Mapping[str, str], *, not
 
 
 def note_takeover(operation: Operation, new: Container) -> None:
-    """For a container that was started `beside` the old one, and now replaces it."""
+    """Note a changed address when a container that started `beside` the old one replaces it."""
     _note_address(operation, new, addresses.inherited(json.loads(new.inspection)), operation.endpoint.listed)
 
 
@@ -82,7 +91,10 @@ def _note_address(operation: Operation, container: Container, had: Mapping[str, 
 
 
 def _files_for(operation: Operation, clone: Json) -> bytes:
-    """The secrets and configs that Compose would have copied in: those of its revision, or else of its original."""
+    """Return an archive of the secrets and configs that Compose would have copied into the clone.
+
+    They come from the clone's revision, or else from its original container.
+    """
     found = clone["Config"]["Labels"]
     if labels.NUMBER not in found or labels.SOURCE not in found:
         return b""
@@ -93,7 +105,10 @@ def _files_for(operation: Operation, clone: Json) -> bytes:
 
 
 def add_replica(operation: Operation, template: Container, number: int, policy_of: Container) -> str:
-    """Returns the name, whose uniqueness also keeps a late duplicate of the call from adding a second container."""
+    """Create and start another replica from the template, and return its name.
+
+    Because the name is unique, a late duplicate of the call cannot add a second container.
+    """
     name = f"{labels.replica_name(template.name).removesuffix(str(template.number))}{number}"
     if not local_id(operation.engine, template.image_id):
         reason = f"the engine no longer has the image of {template.name}, as after a rebuild of its tag"
@@ -123,10 +138,11 @@ def create_replacement(
     had: Mapping[str, str] = {},
     has_served: bool = False,
 ) -> tuple[Container, list[str]]:
-    """Returns the new container, and the settings that follow the new image although they might have been declared.
+    """Create the container that replaces `old`.
 
-    In a rollback, it gets the configuration of the revision if that is known. `had` is as in `start`.
-    `marks` are further labels. If the old container `has_served`, the new one is known to be no job.
+    Also return the settings that follow the new image although they might have been declared. In a rollback, the
+    container gets the configuration of the revision if that is known. `had` is as in `start`. `marks` are further
+    labels. If the old container `has_served`, the new container is known not to be a job.
     """
     compose, source = operation.endpoint.compose, _inspect(operation, old.id)
     source["HostConfig"]["RestartPolicy"] = _declared_policy(operation, source)
@@ -135,14 +151,14 @@ def create_replacement(
     back_to = config_of(new_image) if operation.call.request.kind == Kind.ROLLBACK else None
     earlier = None if operation.served is None else operation.served.like(labels.replica_name(old.name))
     if earlier is not None:
-        source, back_to = _as_earlier(operation, old, source, earlier), None
+        source, back_to = _with_earlier_config(operation, old, source, earlier), None
     declared, inherited = compose.declared(earlier or old), defaults(operation.endpoint, (earlier or old).image_id)
     body = clone.replacement(source, inherited, declared, hold_aliases=hold_aliases, back_to=back_to)
     body["Labels"] |= {labels.ADDRESSES: json.dumps(kept)} if kept else {}
     if inherited is None and declared.problem and (earlier or old).image_id != image_id:
         operation.note(f"{old.name} kept the old image's command and variables, since its defaults are unknown")
     if earlier is None and (named := image_for_file(operation, old, version)):
-        body["Labels"][labels.CONFIG_HASH] = _shared_hash(operation) or compose.hash_with(old, named)
+        body["Labels"][labels.CONFIG_HASH] = _shared_config_hash(operation) or compose.hash_with(old, named)
         body["Env"] = _with_variables(body.get("Env") or (), compose.variables_with(old, named))
     if earlier is not None and not _is_exact(operation, old, earlier):
         body["Labels"] |= {labels.CONFIG_HASH: "", labels.RESTORED_HASH: labels.config_hash(earlier.labels)}
@@ -181,16 +197,22 @@ def _is_exact(operation: Operation, old: Container, earlier: Container) -> bool:
     return known or labels.config_hash(old.labels) == labels.config_hash(earlier.labels) or not earlier.number
 
 
-def _shared_hash(operation: Operation) -> str:
-    """That of a container which this action has created, so that all replicas have one revision."""
+def _shared_config_hash(operation: Operation) -> str:
+    """Return the config hash of a container that this action has created, or "".
+
+    Reusing the hash gives all replicas the same revision.
+    """
     found = (each.newest.labels for each in operation.endpoint.last.get(operation.spec.selector, ()))
     return next(
         (each.get(labels.CONFIG_HASH, "") for each in found if each.get(labels.ACTION) == operation.call.key), ""
     )
 
 
-def _as_earlier(operation: Operation, old: Container, source: Json, earlier: Container) -> Json:
-    """If a release has renewed the anonymous volumes, the earlier ones return unless the new ones were in use."""
+def _with_earlier_config(operation: Operation, old: Container, source: Json, earlier: Container) -> Json:
+    """Return the `source` inspection with the configuration of an earlier container.
+
+    If a release has renewed the anonymous volumes, the earlier volumes return unless the new ones were in use.
+    """
     before, engine = json.loads(earlier.inspection), operation.engine
     if reason := removed_part(operation.spec, earlier, engine.exists):
         raise Refused(reason, code="configuration_changed")
@@ -222,13 +244,16 @@ def admit(operation: Operation, container_id: str) -> None:
         if attached is not None:
             operation.write(f"/networks/{name}/disconnect", {"Container": container_id})
         own = addresses.assigned(body)  # with another, its open connections would hang
-        with _keeping(operation, body, {name: own[name]} if name in own else {}):
+        with _keeping_addresses(operation, body, {name: own[name]} if name in own else {}):
             operation.write(f"/networks/{name}/connect", {"Container": container_id, "EndpointConfig": settings})
     operation.endpoint.inventory.invalidate(container_id)
 
 
 def complete(operation: Operation, new: Container, old: Container | None) -> None:
-    """The old container is removed last: until then it marks the replacement as unfinished."""
+    """Finish a replacement: give the new container the replica's name, and remove the old container.
+
+    The old container is removed last, because until then it marks the replacement as unfinished.
+    """
     admit(operation, new.id)
     if old is not None:
         if old.alive:
@@ -260,9 +285,10 @@ def resolve(operation: Operation, replica: Replica, *, replaced_next: bool = Fal
 
 
 def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> None:
-    """The new container is removed last: until then it marks the replacement as unfinished.
+    """Undo a replacement: give the old container its name back, and remove the new container.
 
-    It is also removed if the old one cannot start, or Compose would start both, on the same volumes.
+    The new container is removed last, because until then it marks the replacement as unfinished. It is also removed if
+    the old container cannot start, or Compose would start both on the same volumes.
     """
     old_body, new_body = _inspect(operation, old_id), _inspect(operation, new_id)
     remove_new = partial(operation.write, f"/containers/{new_id}", method="DELETE", v=1)  # inherited volumes stay
@@ -282,7 +308,7 @@ def revert(operation: Operation, old_id: str, new_id: str, *, restart: bool) -> 
         operation.endpoint.state.update(old_id, own_cause=ExitCause.STOPPED)
     elif not old.alive:
         try:
-            with _keeping(operation, old_body, addresses.inherited(new_body)):
+            with _keeping_addresses(operation, old_body, addresses.inherited(new_body)):
                 operation.write(f"/containers/{old_id}/start")
         except Refused:
             if Container.from_inspection(_inspect(operation, old_id)).start_error:
@@ -307,14 +333,17 @@ def as_found(operation: Operation, container: Container) -> StoppedContainer:
 
 
 def _declared_policy(operation: Operation, body: Json) -> Json:
-    """Its restart policy, or the one that a rollout has suspended."""
+    """Return the container's restart policy, or its original policy if a rollout has suspended that."""
     recorded = operation.endpoint.state.history(body["Id"]).restart_policy
     policy: Json = body["HostConfig"]["RestartPolicy"]
     return policy if recorded is None else {"Name": recorded[0] or "no", "MaximumRetryCount": recorded[1]}
 
 
 def set_restart_policy(operation: Operation, old: Container, name: str) -> None:
-    """A revert takes the declared one from the new container, or else from the plane's state."""
+    """Change the old container's restart policy, and record its declared policy.
+
+    A revert takes the declared policy from the new container, or else from the plane's state.
+    """
     if operation.endpoint.state.history(old.id).restart_policy is None:
         operation.endpoint.state.update(old.id, restart_policy=(old.restart_policy, old.retries_max))
     operation.write(f"/containers/{old.id}/update", {"RestartPolicy": {"Name": name}})

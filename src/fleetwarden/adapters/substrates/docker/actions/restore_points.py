@@ -32,7 +32,7 @@ _ABSENT = re.compile("manifest unknown|name unknown|requested access|pull access
 
 
 class RestorePoints:
-    """Those of one endpoint. A read that fails is no evidence of an obstacle."""
+    """The cached restore points of one endpoint's workloads. A read that fails is not evidence of an obstacle."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._endpoint = endpoint
@@ -43,12 +43,14 @@ class RestorePoints:
 
     def of_containers(self, spec: DockerSpec, running: Sequence[Container], age_s: float) -> tuple[RestorePoint, ...]:
         revisions = {each.revision for each in running}
-        return self._cached(spec.selector, revisions, age_s, partial(self._of_containers, spec, running))
+        return self._cached_points(spec.selector, revisions, age_s, partial(self._find_for_containers, spec, running))
 
     def of_swarm(self, spec: DockerSpec, service: SwarmService, age_s: float) -> tuple[RestorePoint, ...]:
-        return self._cached(spec.selector, service.revision, age_s, partial(self._of_swarm, spec.selector, service))
+        return self._cached_points(
+            spec.selector, service.revision, age_s, partial(self._find_for_swarm, spec.selector, service)
+        )
 
-    def _cached(
+    def _cached_points(
         self, selector: str, running: object, age_s: float, find: Callable[[], Iterator[RestorePoint]]
     ) -> tuple[RestorePoint, ...]:
         now = self._endpoint.clock.monotonic()
@@ -63,7 +65,7 @@ class RestorePoints:
             self._known[selector] = running, now, points
         return points
 
-    def _of_swarm(self, selector: str, service: SwarmService) -> Iterator[RestorePoint]:
+    def _find_for_swarm(self, selector: str, service: SwarmService) -> Iterator[RestorePoint]:
         known = dict.fromkeys(each.revision for each in earlier_templates(self._endpoint, selector, service))
         for revision in islice((each for each in known if each != service.revision), 2 * REVISIONS_MAX):
             try:
@@ -78,19 +80,19 @@ class RestorePoints:
                 yield RestorePoint(revision=revision, note=shortfall or "its task template is restored")
         yield RestorePoint(revision=Revision(version=service.revision.version), obstacle=f"{LOST}; {REDEPLOY}")
 
-    def _of_containers(self, spec: DockerSpec, running: Sequence[Container]) -> Iterator[RestorePoint]:
+    def _find_for_containers(self, spec: DockerSpec, running: Sequence[Container]) -> Iterator[RestorePoint]:
         state, served, exists = self._endpoint.state, self._endpoint.served, cache(self._endpoint.engine.exists)
         current = {each.revision: each for each in running}
         for revision in dict.fromkeys([*state.revisions(spec.selector), *served.revisions(spec.selector)]):
             if revision not in current:
                 obstacle = self._image_obstacle(revision, running[0], exists)
-                point = self._of_revision(spec, revision, running, exists)
+                point = self._point_for_revision(spec, revision, running, exists)
                 yield RestorePoint(revision=revision, obstacle=obstacle) if obstacle else point
         for revision, container in current.items():
             any_other = Revision(version=revision.version, definition=image_in(revision.definition))
             yield RestorePoint(revision=any_other, obstacle=self._lost(spec, any_other, container))
 
-    def _of_revision(
+    def _point_for_revision(
         self, spec: DockerSpec, revision: Revision, running: Sequence[Container], exists: Callable[[str], bool]
     ) -> RestorePoint:
         other, image = running[0], image_in(revision.definition)
@@ -119,7 +121,10 @@ class RestorePoints:
         return reason and str(images.removed(image, revision.version, reason))
 
     def _why_not_in_registry(self, source: str, *, unproven: bool) -> str:
-        """As of the registry's latest response, which an observation does not wait for."""
+        """Return the reason why the registry cannot provide the image, or "", as of its latest response.
+
+        The registry is queried in the background, so that an observation does not wait for it.
+        """
         now = self._endpoint.clock.monotonic()
         asked_at, reason = self._registry.get(source, (now - REGISTRY_AGE_S, ""))
 
@@ -135,7 +140,10 @@ class RestorePoints:
 
 
 def _why_absent(engine: Engine, source: str, *, unproven: bool) -> str:
-    """An outage of the registry counts only against an image that is not known to have come from it."""
+    """Query the registry, and return the reason why it cannot provide the image, or "".
+
+    An outage of the registry counts only against an image that is not known to have come from it.
+    """
     try:
         engine.registry_digest(source)
     except EngineError as error:

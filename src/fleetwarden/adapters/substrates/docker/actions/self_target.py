@@ -30,14 +30,14 @@ class _Footprint(Record):
 
 def check_not_self(endpoint: Endpoint, spec: DockerSpec, swarm: SwarmService | None, store_url: str) -> None:
     """Raise Refused if the workload, as last read, is part of the plane."""
-    engine_hosts, engine_port = _resolve(endpoint.engine.address, DOCKER_PORT)
+    engine_hosts, engine_port = _resolve_host_and_port(endpoint.engine.address, DOCKER_PORT)
     if endpoint.engine.address.startswith("unix:") or "127.0.0.1" in engine_hosts:
         engine_hosts |= {address.address for addresses in psutil.net_if_addrs().values() for address in addresses}
-    servers = {"the plane's store": _resolve(store_url, POSTGRESQL_PORT)}
+    servers = {"the plane's store": _resolve_host_and_port(store_url, POSTGRESQL_PORT)}
     if endpoint.engine.address.startswith("tcp:"):
         servers["the plane's socket proxy"] = (engine_hosts, engine_port)
     own = own_container_id()
-    for footprint in _of_containers(endpoint, spec) if swarm is None else [_of_swarm(swarm)]:
+    for footprint in _container_footprints(endpoint, spec) if swarm is None else [_swarm_footprint(swarm)]:
         roles = ["this plane"] if own and own in footprint.containers else []
         for role, (hosts, port) in servers.items():
             if not hosts.isdisjoint(footprint.addresses) or (hosts & engine_hosts and port in footprint.host_ports):
@@ -48,7 +48,7 @@ def check_not_self(endpoint: Endpoint, spec: DockerSpec, swarm: SwarmService | N
             raise Refused(f"{spec.selector} is {roles[0]}; change it with docker", code="self_target")
 
 
-def _resolve(url: str, default_port: int) -> tuple[set[str], int]:
+def _resolve_host_and_port(url: str, default_port: int) -> tuple[set[str], int]:
     with suppress(OSError, ValueError):
         parts = urlsplit(url)
         query = {key: values[0] for key, values in parse_qs(parts.query).items()}
@@ -58,7 +58,7 @@ def _resolve(url: str, default_port: int) -> tuple[set[str], int]:
     return set(), 0
 
 
-def _of_containers(endpoint: Endpoint, spec: DockerSpec) -> Iterator[_Footprint]:
+def _container_footprints(endpoint: Endpoint, spec: DockerSpec) -> Iterator[_Footprint]:
     ids = {replica.container.id for replica in endpoint.last[spec.selector]}
     for entry in endpoint.listed:
         if entry.id in ids:
@@ -66,7 +66,7 @@ def _of_containers(endpoint: Endpoint, spec: DockerSpec) -> Iterator[_Footprint]
             yield _Footprint(containers=ids, labels=entry.labels or {}, addresses=entry.addresses, host_ports=ports)
 
 
-def _of_swarm(service: SwarmService) -> _Footprint:
+def _swarm_footprint(service: SwarmService) -> _Footprint:
     published = service.body.get("Endpoint", {})
     addresses = [virtual.get("Addr", "") for virtual in published.get("VirtualIPs", ())]
     for task in service.running:

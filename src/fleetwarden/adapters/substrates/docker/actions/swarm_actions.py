@@ -86,7 +86,10 @@ def _set_count(operation: Operation, service: SwarmService, spec: Json) -> str:
 
 
 def _restart_task(operation: Operation, service: SwarmService, name: str) -> None:
-    """Swarm has no call for this, but it replaces a task whose container stops."""
+    """Restart one task of a Swarm service by stopping its container.
+
+    Swarm has no call for this, but it replaces a task whose container stops.
+    """
     if name not in service.slots:
         raise Refused(
             f"no replica {name}; expected one of {', '.join(list(service.slots)[:5])}", code="no_such_replica"

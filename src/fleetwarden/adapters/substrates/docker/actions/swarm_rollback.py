@@ -24,7 +24,11 @@ class Restoration(Record):
 
 
 def earlier_templates(endpoint: Endpoint, selector: str, service: SwarmService) -> Iterator[ServedTemplate]:
-    """Those that the plane has kept, then those that Swarm still has, then the current one with earlier images."""
+    """Yield the task templates that a rollback can choose from, in order of preference.
+
+    First come the templates that the plane has kept, then those that Swarm still has, then the current template with
+    earlier images.
+    """
     yield from endpoint.templates.of(selector)
     current, previous = service.spec["TaskTemplate"], (service.body.get("PreviousSpec") or {}).get("TaskTemplate")
     recorded = endpoint.state.images(selector)
@@ -39,15 +43,20 @@ def earlier_templates(endpoint: Endpoint, selector: str, service: SwarmService) 
 
 
 def restoration(endpoint: Endpoint, selector: str, service: SwarmService, revision: Revision) -> Restoration:
-    """Without a definition, only the image changes. Raises Refused if nothing of the revision can be restored."""
+    """Build the task template that restores a revision. Without a definition, only the image changes.
+
+    Raises Refused if nothing of the revision can be restored.
+    """
     engine, current = endpoint.engine, service.spec["TaskTemplate"]
     known = earlier_templates(endpoint, selector, service) if revision.definition else ()
     earlier = next((each for each in known if each.revision.definition.startswith(revision.definition)), None)
     if earlier is None:
-        image = _reference(engine, service, revision.version, images.recorded(endpoint, selector, revision.version))
+        image = _image_reference(
+            engine, service, revision.version, images.recorded(endpoint, selector, revision.version)
+        )
         template, cause, instead = current, LOST if revision.definition else "", "only its image is restored"
     else:
-        image = _reference(engine, service, image_of(earlier.template), earlier.image)
+        image = _image_reference(engine, service, image_of(earlier.template), earlier.image)
         image = revision.version if digest_in(revision.version) and not digest_in(image) else image
         template, cause, instead = _with_existing_references(engine, earlier.template, current)
     template = _with_image(template, image) | {"ForceUpdate": current.get("ForceUpdate", 0)}
@@ -64,10 +73,11 @@ def _with_image(template: Json, image: str) -> Json:
     return template | {"ContainerSpec": template.get("ContainerSpec", {}) | {"Image": image}}
 
 
-def _reference(engine: Engine, service: SwarmService, written: str, image: str) -> str:
-    """Swarm pulls a tag again for each task, so an image from a registry gets its digest.
+def _image_reference(engine: Engine, service: SwarmService, written: str, image: str) -> str:
+    """Return the reference that makes Swarm run exactly this image.
 
-    A local build keeps its tag, which other nodes may have too. Its id stands in for a tag that has moved.
+    Swarm pulls a tag again for each task, so an image from a registry gets its digest. A local build keeps its tag,
+    which other nodes may have too, but its id replaces a tag that has moved.
     """
     if not _is_id(image):
         return image
@@ -80,7 +90,10 @@ def _reference(engine: Engine, service: SwarmService, written: str, image: str) 
 
 
 def _with_existing_references(engine: Engine, earlier: Json, current: Json) -> tuple[Json, str, str]:
-    """Swarm rejects a template that names a removed secret, config or network. Returns also which, and the effect."""
+    """Return the earlier template without references to removed secrets, configs or networks.
+
+    Swarm would reject such references. Also return messages that say what was removed, and the effect.
+    """
     template, removed, complete = deepcopy(earlier), [], True
     for key, kind in _FILES:
         in_use = current["ContainerSpec"].get(key) or ()
@@ -105,7 +118,7 @@ def _with_existing_references(engine: Engine, earlier: Json, current: Json) -> t
 
 
 def _successor(reference: Json, in_use: Sequence[Json], kind: str) -> Json:
-    """The id and name of the secret or config that now has its path, or else its name."""
+    """Return the id and name of the secret or config that now has the reference's path, or else its name."""
     path = (reference.get("File") or {}).get("Name")
     same_path = [each for each in in_use if (each.get("File") or {}).get("Name") == path]
     same_name = [each for each in in_use if each[f"{kind}Name"] == reference[f"{kind}Name"]]

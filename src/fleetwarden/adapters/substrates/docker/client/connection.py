@@ -24,13 +24,16 @@ class Connection(Record):
 
 
 def resolve(environment: Mapping[str, str], endpoint: str, tls: str) -> Connection:
-    """`local` is DOCKER_HOST, else DOCKER_CONTEXT, else the current context, else the default socket."""
+    """Resolve an endpoint to the engine's address and certificates.
+
+    `local` is DOCKER_HOST, else DOCKER_CONTEXT, else the current context, else the default socket.
+    """
     if endpoint != LOCAL:
         return _with_folder(endpoint, Path(tls), verify=True) if tls else Connection(address=endpoint)
     config, host = config_file(environment), environment.get("DOCKER_HOST")
     context = "" if host else environment.get("DOCKER_CONTEXT") or _current_context(config)
     if context not in ("", DEFAULT_CONTEXT):
-        return _of_context(config.parent / "contexts", context)
+        return _read_context(config.parent / "contexts", context)
     folder, verify = environment.get("DOCKER_CERT_PATH"), bool(environment.get("DOCKER_TLS_VERIFY"))
     if (folder or verify) and host and not host.startswith("unix:"):
         return _with_folder(host, Path(folder or config.parent), verify=verify)
@@ -49,8 +52,11 @@ def _current_context(config: Path) -> str:
         return DEFAULT_CONTEXT
 
 
-def _of_context(store: Path, name: str) -> Connection:
-    """A context that cannot be read never falls back to the default socket, which may be another engine."""
+def _read_context(store: Path, name: str) -> Connection:
+    """Return the connection that a Docker context defines.
+
+    An unreadable context never falls back to the default socket, which may be another engine.
+    """
     key = hashlib.sha256(name.encode()).hexdigest()
     try:
         endpoint = json.loads((store / "meta" / key / "meta.json").read_bytes())["Endpoints"]["docker"]

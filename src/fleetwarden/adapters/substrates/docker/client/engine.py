@@ -79,7 +79,7 @@ class Engine:
             return content
 
     def _send(self, client: APIClient, method: str, path: str, **options: Any) -> Response:
-        """Repeat a request that Podman has rejected only because of a race of its own."""
+        """Send a request, and retry it if Podman has rejected it only because of an internal race."""
         for _ in range(RACE_REPEATS * self.is_podman):
             try:
                 return _request(client, method, path, **options)
@@ -97,7 +97,7 @@ class Engine:
             yield from response.iter_content(65_536)
 
     def read_start(self, path: str, bytes_max: int, /, **query: object) -> bytes:
-        """The beginning of a body of any size."""
+        """Read at most the first `bytes_max` bytes of a response body."""
         body = bytearray()
         with closing(self.chunks(path, **query)) as chunks:
             for chunk in chunks:
@@ -109,11 +109,14 @@ class Engine:
     def get(self, path: str, **query: object) -> Any:
         body = msgspec.json.decode(self.read(path, **query))
         if self.is_podman and re.fullmatch("/images/.+/json", path):
-            return podman.image(body, self._native(podman.path(path)))
+            return podman.image(body, self._get_from_libpod(podman.path(path)))
         return podman.inspection(body) if self.is_podman and re.fullmatch("/containers/[^/]+/json", path) else body
 
     def changes(self, container_id: str, timeout_s: float) -> list[Json]:
-        """The files that differ from its image. The containerd image store compares every file for this."""
+        """Return the files in a container that differ from its image.
+
+        The containerd image store compares every file for this.
+        """
         with self._client() as client:
             return _request(client, "GET", f"/containers/{container_id}/changes", timeout=timeout_s).json() or []
 
@@ -128,7 +131,7 @@ class Engine:
             return dict(json.loads(base64.b64decode(headers.get("X-Docker-Container-Path-Stat", ""))))
 
     def find(self, path: str, **query: object) -> Json | None:
-        """The object, or None if it does not exist."""
+        """GET an object from the engine, or return None if it does not exist."""
         try:
             return dict(self.get(path, **query))
         except EngineError as error:
@@ -137,7 +140,7 @@ class Engine:
             raise
 
     def exists(self, path: str) -> bool:
-        """True also if a proxy hides the object."""
+        """Whether the object exists. An object that a proxy hides is assumed to exist."""
         try:
             return self.find(path) is not None
         except EngineError as error:
@@ -218,7 +221,11 @@ class Engine:
         return ""
 
     def require_sources(self, container_id: str) -> None:
-        """Call this before reading a container's files: for that, Docker replaces a missing source by an empty one."""
+        """Raise EngineError if the source of a container's bind mount is missing from the host.
+
+        Call this before reading the container's files, because Docker would then replace a missing source by an empty
+        one.
+        """
         creates = self.acting and not self.is_podman
         if creates and (path := self.missing_source(self.get(f"/containers/{container_id}/json")["Mounts"] or ())):
             raise EngineError(f"{path} is no longer on the host")
@@ -235,7 +242,10 @@ class Engine:
         return output
 
     def credentials(self, image: str) -> dict[str, bytes]:
-        """The header with the current `docker login` for an image's registry, if any.  Tokens expire: never keep it."""
+        """Return the header with the current `docker login` for an image's registry, if there is a login.
+
+        Do not cache the header, because tokens expire.
+        """
         with self._client():
             registry = auth.resolve_repository_name(image)[0]
             login = read_login(config_file(self._environment), self._environment, registry).fields
@@ -281,11 +291,11 @@ class Engine:
             self._last_event_s = event["timeNano"] // 10**9
 
     def _podman_state(self, container_id: str) -> Json | None:
-        """Only this tells a stop from a crash."""
-        return self._native(f"/containers/{container_id}/json").get("State")
+        """Return a container's state from Podman's own API, which alone distinguishes a stop from a crash."""
+        return self._get_from_libpod(f"/containers/{container_id}/json").get("State")
 
-    def _native(self, path: str) -> Json:
-        """An object in Podman's own API. Empty if a proxy hides that, or the object has been removed."""
+    def _get_from_libpod(self, path: str) -> Json:
+        """GET an object from Podman's own API. Return {} if a proxy hides that API or the object is gone."""
         try:
             return dict(self.get(f"/libpod{path}"))
         except EngineError as error:
@@ -328,6 +338,7 @@ class Engine:
 
     @contextmanager
     def _client(self) -> Iterator[APIClient]:
+        """Yield the connected SDK client, and convert its exceptions into EngineError."""
         require_sdk()
         try:
             client = self._connected = self._connected or self._connect()
@@ -351,7 +362,7 @@ class Engine:
             error = inner
         socket = Path(self.address.removeprefix("unix://"))
         if isinstance(error, PermissionError):
-            return f"permission denied; {_access_to(socket)}"
+            return f"permission denied; {_socket_access_hint(socket)}"
         if isinstance(error, FileNotFoundError) and socket.is_absolute() and own_container_id():
             return f"the plane's container lacks the mount /var/run/docker.sock:{socket}"
         cause = error.strerror if isinstance(error, OSError) and error.strerror else redact(str(error))
@@ -360,7 +371,7 @@ class Engine:
         return f"{cause}; check that the engine runs and that the endpoint, DOCKER_HOST or the context is right"
 
 
-def _access_to(socket: Path) -> str:
+def _socket_access_hint(socket: Path) -> str:
     """How to give the plane access to a socket that it was denied."""
     in_container = bool(own_container_id())
     if in_container and os.geteuid() == 0:  # root needs no group
@@ -389,7 +400,7 @@ def json_lines(chunks: Iterable[bytes]) -> Iterator[Json]:
 
 
 def _without_markup(text: str) -> str:
-    """A socket proxy answers with a web page."""
+    """Strip the tags from an error that is a web page, as a socket proxy sends."""
     return re.sub(r"<[^<>]*>|\s", " ", text) if text.startswith("<") else text
 
 

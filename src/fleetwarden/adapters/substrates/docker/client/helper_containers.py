@@ -62,7 +62,7 @@ def environment(program: str, job: Json) -> dict[str, str]:
 
 
 def own_image(engine: Engine) -> str:
-    """The id of the image that the plane runs in, if this engine has it. Else ""."""
+    """Return the id of the image that the plane runs in, or "" if this engine does not have it."""
     container = own_container_id() and engine.find(f"/containers/{own_container_id()}/json")
     return str(container["Image"]) if container and engine.find(f"/images/{container['Image']}/json") else ""
 
@@ -138,7 +138,7 @@ def launch(engine: Engine, name: str, body: Json, *, start: bool = True) -> str:
 
 @contextmanager
 def started(engine: Engine, name: str, body: Json, *, start: bool = True) -> Iterator[str]:
-    """Like `launch`, and the helper is removed at the end of the block."""
+    """Launch a helper container as `launch` does, and remove it at the end of the block."""
     created = launch(engine, name, body, start=start)
     try:
         yield created
@@ -193,7 +193,7 @@ def run(engine: Engine, name: str, body: Json, timeout_s: float, *, is_urgent: b
     try:
         if is_urgent and await_fact(engine, helper, "done", timeout_s):
             return facts_of(engine, helper), ""
-        return _result(engine, helper, 0 if is_urgent else timeout_s, timeout_s)
+        return _wait_for_result(engine, helper, 0 if is_urgent else timeout_s, timeout_s)
     finally:
         if is_urgent:
             Thread(target=remove, args=(engine, helper), name="docker-helper", daemon=True).start()
@@ -205,7 +205,7 @@ def _stands_by(inspection: Json) -> bool:
     return bool(inspection["State"]["Running"]) and labels.STANDBY in (inspection["Config"].get("Labels") or {})
 
 
-def _result(engine: Engine, helper: str, wait_s: float, limit_s: float) -> tuple[Json, str]:
+def _wait_for_result(engine: Engine, helper: str, wait_s: float, limit_s: float) -> tuple[Json, str]:
     path = f"/containers/{helper}/json"
     if not _poll(lambda: not engine.get(path)["State"]["Running"], wait_s, first_s=0.1):
         return facts_of(engine, helper), f"it has not ended after {limit_s:g} s"
@@ -214,7 +214,10 @@ def _result(engine: Engine, helper: str, wait_s: float, limit_s: float) -> tuple
 
 
 def unframe(output: bytes) -> bytes:
-    """Without a TTY, each chunk has a header: the stream's number, three zeros and the length."""
+    """Strip the stream headers from a container's output.
+
+    Without a TTY, each chunk has a header: the stream's number, three zeros and the length.
+    """
     chunks, offset = [], 0
     while output[offset + 1 : offset + 4] == b"\0\0\0":
         start = offset + 8
@@ -234,6 +237,7 @@ def output_of(engine: Engine, container_id: str, **streams: int) -> str:
 
 
 def facts_in(output: str) -> Json:
+    """Merge the JSON lines of a helper's output into one object, skipping invalid lines."""
     facts: Json = {}
     for line in output.split("\n"):
         with suppress(ValueError, TypeError):  # it is half written, or from a helper of another release

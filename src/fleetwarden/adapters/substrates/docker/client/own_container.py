@@ -7,7 +7,7 @@ MOUNTS = Path("/proc/self/mountinfo")
 
 
 def own_container_id() -> str:
-    """Its id, from the mount of /etc/hostname; "" outside one."""
+    """Return the id of the plane's container, from the mount of /etc/hostname; "" outside a container."""
     try:
         found = re.search(r"/([0-9a-f]{64})(?:/userdata)?/hostname /etc/hostname ", MOUNTS.read_text(errors="replace"))
     except OSError:

@@ -19,17 +19,20 @@ _SIGNALS = {str(each.value): each.name for each in signal.Signals}
 
 
 def is_podman(body: Mapping[str, Any]) -> bool:
-    """From a container's inspection, or a request that was derived from one."""
+    """Whether a container's inspection, or a request derived from it, comes from Podman."""
     return bool(body["HostConfig"].get("Runtime") == "oci")
 
 
 def path(of_docker: str) -> str:
-    """It takes a short image id only without the algorithm."""
+    """Adapt a Docker API path for Podman, which accepts a short image id only without `sha256:`."""
     return re.sub(r"^/images/sha256:(?=[0-9a-f]{12}/)", "/images/", of_docker)
 
 
 def image(body: dict[str, Any], native: Mapping[str, Any]) -> dict[str, Any]:
-    """Only its `native` inspection has an image's health check, and its digest once it has lost its tag."""
+    """Complete an image's inspection with details from Podman's `native` inspection.
+
+    Only the native one has the image's health check, and its digest once the image has lost its tag.
+    """
     named = {each.partition("@")[0] for each in body.get("RepoDigests") or ()}
     former = {each.name for each in map(parse_reference, native.get("NamesHistory") or ()) if each} - named
     body["RepoDigests"] = [*(body.get("RepoDigests") or ()), *(f"{name}@{native['Digest']}" for name in sorted(former))]
@@ -38,7 +41,10 @@ def image(body: dict[str, Any], native: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def inspection(body: dict[str, Any]) -> dict[str, Any]:
-    """Without what Podman adds by itself, which would set replicas apart or be copied into a new container."""
+    """Normalise a container's inspection to Docker's form, without the settings that Podman adds.
+
+    Those settings would set replicas apart, or be copied into a new container.
+    """
     config, host, state = body["Config"], body["HostConfig"], body["State"]
     generated = ("container=podman", f"HOSTNAME={config['Hostname']}")
     config["Env"] = sorted(entry for entry in config.get("Env") or () if entry not in generated)
@@ -46,14 +52,17 @@ def inspection(body: dict[str, Any]) -> dict[str, Any]:
     annotations = (host.get("Annotations") or {}).items()
     host["Annotations"] = {name: value for name, value in annotations if not name.startswith(_OWN_ANNOTATIONS)}
     host["MemorySwappiness"] = host.get("MemorySwappiness") or None  # 0 means unset, and crun refuses it on cgroup v2
-    state["Status"] = _status(body)
+    state["Status"] = _docker_status(body)
     if not (state.get("Health") or {}).get("Status"):
         state.pop("Health", None)
     return body
 
 
-def _status(body: Mapping[str, Any]) -> str:
-    """A container is `stopped` until its cleanup, which applies its restart policy by way of `initialized`."""
+def _docker_status(body: Mapping[str, Any]) -> str:
+    """Translate Podman's container status into Docker's.
+
+    A container is `stopped` until its cleanup, which applies its restart policy by way of `initialized`.
+    """
     state, policy = body["State"], (body["HostConfig"].get("RestartPolicy") or {}).get("Name")
     if state["Status"] == "stopped":
         restarts = policy in ("always", "unless-stopped") or (policy == "on-failure" and state["ExitCode"])
@@ -64,14 +73,15 @@ def _status(body: Mapping[str, Any]) -> str:
 
 
 def cannot_execute(start_error: str) -> bool:
-    """It sets no exit code if an image's command cannot be run."""
+    """Whether a start error says that the image's command cannot run. Podman sets no exit code for that."""
     return bool(re.search("executable file .* not found|open executable: ", start_error))
 
 
 def has_raced(method: str, status: int | None, error: str) -> bool:
-    """It looks a container up first, and reports an internal error if that has gone or exited since.
+    """Whether an error comes from a race inside Podman, so that the request can be repeated.
 
-    That happens in reads, and in the update of a restart policy. Both can be repeated.
+    Podman looks a container up first, and reports an internal error if the container has gone or exited since. That
+    happens in reads, and in the update of a restart policy.
     """
     race = "(no such container|container has already been removed)$" if method == "GET" else r"`\S+ update --resources="
     return status == 500 and bool(re.search(race, error))
@@ -80,10 +90,11 @@ def has_raced(method: str, status: int | None, error: str) -> bool:
 def events(
     stream: Iterable[dict[str, Any]], state_of: Callable[[str], Mapping[str, Any] | None]
 ) -> Iterator[dict[str, Any]]:
-    """Podman announces no stop, and the result of every probe instead of a change of health.
+    """Translate Podman's event stream into the events that Docker would send.
 
-    Nor does it announce an exit that a health check was the first to notice: only the cleanup after it shows that.
-    `state_of` returns a container's state in Podman's own API. If that is unknown, so is the cause of its exit.
+    Podman announces no stop, and the result of every probe instead of a change of health. An exit that a health check
+    was the first to notice shows only in the cleanup after it. `state_of` returns a container's state in Podman's own
+    API. If that state is unknown, so is the cause of the exit.
     """
     health: dict[str, str] = {}
     exited: set[str] = set()  # and not yet cleaned up
@@ -101,7 +112,7 @@ def events(
         elif action in ("die", CLEANUP):
             health.pop(container_id, None)
             exited.update([container_id] * (action == "die"))
-            yield from _exit(event, state_of(container_id), restarting=container_id in restarting)
+            yield from _exit_events(event, state_of(container_id), restarting=container_id in restarting)
         elif action not in ("kill", "stop"):  # these name no signal, and may follow the exit
             if action in ("start", "destroy"):
                 exited.discard(container_id)
@@ -109,7 +120,9 @@ def events(
             yield event
 
 
-def _exit(event: dict[str, Any], state: Mapping[str, Any] | None, *, restarting: bool) -> Iterator[dict[str, Any]]:
+def _exit_events(
+    event: dict[str, Any], state: Mapping[str, Any] | None, *, restarting: bool
+) -> Iterator[dict[str, Any]]:
     if state is None:
         yield event | {"Action": "update"}
         return

@@ -61,7 +61,10 @@ class Hook(Record):
 
 
 class Declared(Record):
-    """`problem` says why the files do not count. What they declare is then still kept in a clone, but no hook runs."""
+    """The settings that the Compose files declare for a container.
+
+    `problem` says why the files cannot be trusted. A clone then still keeps what they declare, but no hook runs.
+    """
 
     problem: str = ""
     pending: bool = False  # the files are still being resolved
@@ -90,7 +93,10 @@ class Declared(Record):
 
 
 class Resolved(Record):
-    """What one run of Compose shows of a whole project. Hooks may contain secrets, so their services are left out."""
+    """The result of resolving a whole project with one run of Compose.
+
+    Services with hooks are left out, because hooks may contain secrets.
+    """
 
     images: Mapping[str, str]  # by service
     declared: Mapping[str, Declared]  # by service
@@ -140,7 +146,7 @@ class ComposeFiles:
     """Remembers each result by the container's hash, so that a later edit of the files does not void it."""
 
     def __init__(self, environment: Mapping[str, str], cache: Path | None = None, *, writes: bool = True) -> None:
-        """`cache` is a folder for the results of whole projects, which is only read without `writes`."""
+        """Cache the results of whole projects in the folder `cache`, which is read-only without `writes`."""
         self._projects = ProjectCache(Resolved, cache, writes=writes)
         self._environment = {name: environment[name] for name in _INHERITED if name in environment}
         if self._environment.get("DOCKER_CONFIG") == "/":  # as in Watchtower's container; the CLI fails with it
@@ -150,10 +156,11 @@ class ComposeFiles:
         self._resolving: dict[tuple[str, ...], Event] = {}
 
     def known(self, container: Container) -> Declared | None:
-        """The latest result, without I/O."""
+        """Return the container's cached declaration without any I/O, or None if there is no result yet."""
         return self._known.get(_key(container.labels), (0, None))[1] if NUMBER in container.labels else _PLAIN
 
     def declared(self, container: Container) -> Declared:
+        """Return the container's declaration, or a pending one if Compose has not resolved it in time."""
         if NUMBER not in container.labels:
             return _PLAIN
         key = _key(container.labels)
@@ -167,7 +174,10 @@ class ComposeFiles:
         return self.known(container) or _PENDING
 
     def create(self, beside: Container, service: str, connection: Connection, image: str) -> str:
-        """Have Compose create a service of this container's project, and not start it. Returns why it failed, or ""."""
+        """Have Compose create a service of this container's project without starting it.
+
+        Return the reason for a failure, or "".
+        """
         words = ("up", "--no-start", "--no-deps", "--no-build", "--pull=never", "--", service)
         try:
             overlay = {"image": image} if image else None
@@ -191,11 +201,11 @@ class ComposeFiles:
         def resolve() -> Resolved | None:
             project = self.project(container, time.monotonic() + RESOLVE_S)
             with suppress(ValueError, KeyError, TypeError, AttributeError):
-                return None if project is None else _resolved(project)
+                return None if project is None else _parse_project(project)
             return None if project is None else Resolved(images=_images(project), declared={}, hashes={})
 
         names = [container.labels.get(f"{COMPOSE}{each}", "") for each in ("project", "project.working_dir")]
-        home = self._home_of(container, names[1]).get("HOME", self._environment.get("HOME", ""))
+        home = self._host_home_variables(container, names[1]).get("HOME", self._environment.get("HOME", ""))
         return self._projects.get([*names, home], files_of(container), env_files_of(container), resolve)
 
     def recall(self, container: Container, declared: Declared) -> None:
@@ -215,25 +225,29 @@ class ComposeFiles:
 
         `variables` are those that change with the line that supplies its tag.
         """
-        found = self._hash_with(container, {"image": version, **({"environment": variables} if variables else {})})
+        found = self._compute_hash_with(
+            container, {"image": version, **({"environment": variables} if variables else {})}
+        )
         if len(self._prepared) >= KNOWN_MAX:
             self._prepared.clear()
         if found:
             self._prepared[*_key(container.labels), version] = found, variables
 
     def variables_with(self, container: Container, version: str) -> Mapping[str, str]:
-        """The variables that the service gets once its files name this image, as far as `prepare` was told."""
+        """Return the variables that the service gets once its files name this image, as given to `prepare`."""
         return self._prepared.get((*_key(container.labels), version), ("", {}))[1]
 
     def hash_with(self, container: Container, version: str) -> str:
         """The hash of the service with this image, so that `compose up` keeps it once the files name that image."""
         prepared = self._prepared.get((*_key(container.labels), version), ("", {}))[0]
-        return prepared or self._hash_with(container, {"image": version}) or container.labels.get(CONFIG_HASH, "")
+        return (
+            prepared or self._compute_hash_with(container, {"image": version}) or container.labels.get(CONFIG_HASH, "")
+        )
 
-    def _hash_with(self, container: Container, changes: Mapping[str, Any]) -> str:
+    def _compute_hash_with(self, container: Container, changes: Mapping[str, Any]) -> str:
         until, declared = time.monotonic() + RUN_S, self.declared(container)
         try:
-            method = None if declared.problem else self._method(container, declared.overlay, until)
+            method = None if declared.problem else self._hash_method_index(container, declared.overlay, until)
             hashes = self._hashes(container, {**declared.overlay, **changes}, until)
             found = "" if method is None else next(islice(hashes, method, None))
         except _Unresolved:
@@ -254,24 +268,29 @@ class ComposeFiles:
         try:
             project = json.loads(self._config(container, None, math.inf, "--format", "json", name))
             service = project["services"][name]
-            overlay = _overlay(container, service)
-            same = self._method(container, overlay, math.inf) is not None
-            problem = "" if same else _changed(container)
-            return _with_jobs(_declared(project, service, overlay, problem), self._whole(container) or project, name)
+            overlay = _namespace_overlay(container, service)
+            same = self._hash_method_index(container, overlay, math.inf) is not None
+            problem = "" if same else _changed_files_problem(container)
+            return _with_jobs(
+                _declared(project, service, overlay, problem), self._project_if_jobs(container) or project, name
+            )
         except _Unresolved as error:
             return Declared(problem=str(error))
         except ValueError, KeyError, TypeError, AttributeError:
             return Declared(problem=_UNREADABLE)
 
-    def _whole(self, container: Container) -> Mapping[str, Any] | None:
-        """All services, if the files may declare a job. A mistake in another service is no problem of this one."""
+    def _project_if_jobs(self, container: Container) -> Mapping[str, Any] | None:
+        """Resolve the whole project if its files may declare a job. Otherwise return None.
+
+        A failure also gives None, so that a mistake in another service does not affect this service.
+        """
         with suppress(OSError, _Unresolved):
             if any(_JOBS.search(Path(file).read_bytes()) for file in files_of(container)):
                 return dict(json.loads(self._config(container, None, math.inf, "--format", "json", "")))
         return None
 
-    def _method(self, container: Container, overlay: Mapping[str, Any], until: float) -> int | None:
-        """The position in `_hashes` of the container's own hash, or None."""
+    def _hash_method_index(self, container: Container, overlay: Mapping[str, Any], until: float) -> int | None:
+        """Return the position of the container's own hash in `_hashes`, or None."""
         images = dict.fromkeys((unpinned(container.version), container.version))
         candidates = (*({**overlay, "image": image} for image in images), overlay)
         hashes = (pair for each in candidates for pair in enumerate(self._hashes(container, each, until)))
@@ -335,7 +354,7 @@ class ComposeFiles:
         limit_s = until - time.monotonic()
         entries = ", ".join(f"{json.dumps(name)}: {keys}" for name, keys in overlay.items())
         labels, files = container.labels, files_of(container)
-        if problem := next(filter(None, (_unreadable(file, labels) for file in files or ["-"])), ""):
+        if problem := next(filter(None, (_why_unreadable(file, labels) for file in files or ["-"])), ""):
             raise _Unresolved(problem)
         if (docker := shutil.which("docker", path=self._environment.get("PATH"))) is None:
             raise _Unresolved(_NO_CLI)
@@ -355,7 +374,7 @@ class ComposeFiles:
                 input=f"services: {{{entries}}}" if overlay else "",
                 capture_output=True,
                 text=True,
-                env=self._environment | {"PWD": folder} | self._home_of(container, folder),
+                env=self._environment | {"PWD": folder} | self._host_home_variables(container, folder),
                 timeout=limit_s,
                 check=False,
             )
@@ -369,8 +388,11 @@ class ComposeFiles:
             raise _Failed(f"docker compose {words[0]} fails in {folder}")
         return done.stdout
 
-    def _home_of(self, container: Container, folder: str) -> dict[str, str]:
-        """The home folder of the plane's container is not the one that `~` and `$HOME` have named on the host."""
+    def _host_home_variables(self, container: Container, folder: str) -> dict[str, str]:
+        """Return the variables that make Compose use the host's home folder, or {} if none are needed.
+
+        The home folder of the plane's container differs from the one that `~` and `$HOME` have named on the host.
+        """
         own = self._environment.get("HOME", "/root")
         mounts = json.loads(container.inspection)["Mounts"] if own_container_id() else None
         sources = [each["Source"] for each in mounts or () if each["Type"] == "bind"]
@@ -381,7 +403,7 @@ class ComposeFiles:
         return {"HOME": home[0], "DOCKER_CONFIG": self._environment.get("DOCKER_CONFIG", f"{own}/.docker")}
 
 
-def _changed(container: Container) -> str:
+def _changed_files_problem(container: Container) -> str:
     problem = CHANGED
     with suppress(OSError):
         if any(re.search(rb"~/|\$\{?HOME\b", Path(file).read_bytes()) for file in files_of(container)):
@@ -390,7 +412,7 @@ def _changed(container: Container) -> str:
 
 
 def _cli_options(connection: Connection) -> list[str]:
-    """Those that select this engine, whatever the CLI's own context is."""
+    """Return the docker CLI options that select this engine, whatever the CLI's own context is."""
     if connection.context:
         return [f"--context={connection.context}"]
     certificate, key = connection.client_certificate or ("", "")
@@ -403,7 +425,7 @@ def _images(project: Mapping[str, Any]) -> dict[str, str]:
     return {name: image_named(project, name) for name in project["services"]}
 
 
-def _resolved(project: Mapping[str, Any]) -> Resolved:
+def _parse_project(project: Mapping[str, Any]) -> Resolved:
     declared, hashes = {}, {}
     for name, service in project["services"].items():
         if service.keys().isdisjoint(("pre_start", "post_start", "pre_stop")):
@@ -421,7 +443,10 @@ def _hashes_of(service: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _hash_of(service: Mapping[str, Any], unhashed: tuple[str, ...]) -> str:
-    """Compose hashes a service's JSON, in the order in which it prints it, less what needs no new container."""
+    """Compute a service's configuration hash as Compose does.
+
+    Compose hashes the service's JSON, in the order in which it prints it, without the keys that need no new container.
+    """
     hashed = {key: value for key, value in service.items() if key not in unhashed}
     if "deploy" in hashed:
         hashed["deploy"] = {key: value for key, value in hashed["deploy"].items() if key != "replicas"}
@@ -430,13 +455,16 @@ def _hash_of(service: Mapping[str, Any], unhashed: tuple[str, ...]) -> str:
 
 
 def _bind_of_compose_2(bind: Mapping[str, Any]) -> dict[str, Any]:
-    """It writes `create_host_path` if that is true, and later versions if it is false."""
+    """Return a bind mount's options as Compose 2 prints them.
+
+    Compose 2 prints `create_host_path` if it is true, and later versions if it is false.
+    """
     options = {"create_host_path": True, **bind}
     order = ("selinux", "propagation", "create_host_path", *bind)
     return {key: options[key] for key in order if options.get(key)}
 
 
-def _unreadable(file: str, labels: Mapping[str, str]) -> str:
+def _why_unreadable(file: str, labels: Mapping[str, str]) -> str:
     """Why the plane cannot read a Compose file, with the remedy, or ""."""
     if file == "-":
         return "its Compose file was piped in"
@@ -468,15 +496,18 @@ def _key(labels: Mapping[str, str]) -> tuple[str, ...]:
     return labels.get(f"{COMPOSE}project", ""), labels.get(f"{COMPOSE}service", ""), config_hash(labels)
 
 
-def _overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]:
-    """Compose hashes a shared namespace by the id of its owner."""
+def _namespace_overlay(container: Container, service: Mapping[str, Any]) -> dict[str, Any]:
+    """Return overrides that name the owner of each shared namespace by id, as Compose does for its hash."""
     keys = {"network": "network_mode", "pid": "pid", "ipc": "ipc"}
     shared = {keys[name]: f"container:{owner}" for name, owner in container.namespaces.items()}
     return {key: value for key, value in shared.items() if str(service.get(key, "")).startswith("service:")}
 
 
 def _with_jobs(declared: Declared, project: Mapping[str, Any], own: str) -> Declared:
-    """A job with a profile counts only if this service, or one without a profile, depends on it."""
+    """Add the project's jobs, one-shot, followed and inactive services to the declaration of `own`.
+
+    A job with a profile counts only if this service, or a service without a profile, depends on it.
+    """
     services = project["services"]
     needs = {name: each.get("depends_on") or {} for name, each in services.items()}
     profiles = set(services[own].get("profiles") or ())
@@ -533,15 +564,15 @@ def _declared(
         addresses=dict(_fixed_addresses(project, service)),
         copied=tuple(path for _, path, source in files if source.keys() & {"content", "environment"}),
         secrets=tuple(path for kind, path, _ in files if kind == "secrets"),
-        post_start=() if problem else tuple(map(_hook, service.get("post_start") or ())),
-        pre_stop=() if problem else tuple(map(_hook, service.get("pre_stop") or ())),
+        post_start=() if problem else tuple(map(_parse_hook, service.get("post_start") or ())),
+        pre_stop=() if problem else tuple(map(_parse_hook, service.get("pre_stop") or ())),
         skips_start_hook=bool(problem and (service.get("post_start") or service.get("pre_start"))),
         skipped_hooks=skipped and f"its hooks are skipped ({skipped}), because {problem}",
         start_first=order == "start-first",
         has_pre_start=bool(service.get("pre_start")),
         pre_start=()
         if problem
-        else tuple(_hook(each, service.get("image", "")) for each in service.get("pre_start") or ()),
+        else tuple(_parse_hook(each, service.get("image", "")) for each in service.get("pre_start") or ()),
         image=service.get("image", ""),
         overlay=overlay,
     )
@@ -554,8 +585,8 @@ def _fixed_addresses(project: Mapping[str, Any], service: Mapping[str, Any]) -> 
             yield project["networks"][network].get("name", network), fixed
 
 
-def _hook(hook: Mapping[str, Any], own_image: str = "") -> Hook:
-    """The CLI prints each literal `$` twice."""
+def _parse_hook(hook: Mapping[str, Any], own_image: str = "") -> Hook:
+    """Parse a hook from the output of the Compose CLI, which prints each literal `$` twice."""
     variables = (f"{name}={value}" for name, value in (hook.get("environment") or {}).items() if value is not None)
     return Hook(
         command=tuple(word.replace("$$", "$") for word in hook.get("command") or ()),

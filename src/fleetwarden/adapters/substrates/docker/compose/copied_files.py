@@ -14,7 +14,10 @@ _END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 
 
 def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[str]) -> bytes:
-    """An archive of a container's files, or b"", less those that the inspection `into` has mounts for."""
+    """Return a tar archive of a container's secrets and the given paths, or b"" if it would be empty.
+
+    Files that the inspection `into` has mounts for are left out.
+    """
     host = into["HostConfig"]
     if host["ReadonlyRootfs"]:
         return b""
@@ -23,7 +26,7 @@ def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[st
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as target:
         for top in wanted:
-            if any(map(top.is_relative_to, mounts)) or not (content := _read(engine, container_id, top)):
+            if any(map(top.is_relative_to, mounts)) or not (content := _read_archive(engine, container_id, top)):
                 continue
             with tarfile.open(fileobj=io.BytesIO(content)) as source:
                 for member in source.getmembers():
@@ -35,7 +38,7 @@ def read_files(engine: Engine, container_id: str, into: Json, paths: Iterable[st
     return members + _END_OF_ARCHIVE if members else b""
 
 
-def _read(engine: Engine, container_id: str, path: PurePosixPath) -> bytes:
+def _read_archive(engine: Engine, container_id: str, path: PurePosixPath) -> bytes:
     try:
         return engine.read(f"/containers/{container_id}/archive", path=path)
     except EngineError as error:

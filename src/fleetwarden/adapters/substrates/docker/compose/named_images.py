@@ -60,13 +60,13 @@ class NamedImages:
         key, stamp = (container.labels.get(f"{COMPOSE}project", ""), *paths), tuple(map(stamp_of, paths))
         reading = self._readings.get(key)
         if reading is None or reading.stamp != stamp:
-            reading = self._begin(key, container, _Reading(stamp, None))
+            reading = self._start_resolving(key, container, _Reading(stamp, None))
         elif time.monotonic() > reading.expires_at:
-            reading = self._begin(key, container, _Reading(stamp, reading.images))
+            reading = self._start_resolving(key, container, _Reading(stamp, reading.images))
         reading.done.wait(max(0.0, self._wait_until - time.monotonic()))
         return None if reading.images is None else reading.images.get(container.labels.get(f"{COMPOSE}service", ""), "")
 
-    def _begin(self, key: tuple[str, ...], container: Container, reading: _Reading) -> _Reading:
+    def _start_resolving(self, key: tuple[str, ...], container: Container, reading: _Reading) -> _Reading:
         if len(self._readings) >= PROJECTS_MAX:
             self._readings.clear()
         if time.monotonic() > self._wait_until + PASS_S:

@@ -81,14 +81,14 @@ def write_tag(compose: ComposeFiles, change: Change) -> str:
     """
     _LATEST[_service_of(change.container)] = change.version
     try:
-        return _write(compose, change, WRITE_S)
+        return _edit_files(compose, change, WRITE_S)
     except _TooSlow as error:
         Thread(target=_retry, args=(compose, change), name="write-tag", daemon=True).start()
         raise NotWritten("Compose was too slow (one more attempt follows)") from error
 
 
 def check_tag(compose: ComposeFiles, change: Change) -> dict[str, str]:
-    """Prove on a copy that `write_tag` would work, and return the service's variables that it would change.
+    """Test `write_tag` on a copy of the files, and return the service's variables that it would change.
 
     Raises NotWritten.
     """
@@ -115,7 +115,7 @@ def edit_by_hand(container: Container, named: str, versions: Sequence[str]) -> s
 
 def _retry(compose: ComposeFiles, change: Change) -> None:
     try:
-        log.info("tag written late", container=change.container.name, file=_write(compose, change, RETRY_S))
+        log.info("tag written late", container=change.container.name, file=_edit_files(compose, change, RETRY_S))
     except NotWritten as reason:
         log.warning("tag not written", container=change.container.name, reason=str(reason))
 
@@ -152,7 +152,7 @@ def _service_of(container: Container) -> tuple[str, ...]:
     return (*files_of(container), container.labels.get(f"{COMPOSE}service", ""))
 
 
-def _write(compose: ComposeFiles, change: Change, within_s: float) -> str:
+def _edit_files(compose: ComposeFiles, change: Change, within_s: float) -> str:
     written = ""
     with _attempt(within_s) as until, _locked(within_s / 2):
         if _LATEST[_service_of(change.container)] != change.version:
@@ -175,7 +175,11 @@ class _Checked(Record):
     after: Mapping[str, Any]
 
     def variables_of(self, service: str) -> dict[str, str]:
-        """Those that the edit changes. The copy cannot show that the service has the edited file as its `env_file`."""
+        """Return the service's variables that the edit changes.
+
+        The edited variable is added explicitly, since the copy cannot show that the edited file is the service's
+        `env_file`.
+        """
         old, new = (_environment(project, service) for project in (self.before, self.after))
         changed = {name: value for name, value in new.items() if value is not None and value != old.get(name)}
         return changed | ({self.edit.variable: self.edit.new} if old.get(self.edit.variable) == self.edit.old else {})

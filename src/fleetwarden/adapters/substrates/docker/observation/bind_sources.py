@@ -24,7 +24,7 @@ def check_sources(request: ActionRequest, service: Service, endpoint: Endpoint, 
     starts = request.kind in (Kind.RESTART, Kind.START, Kind.ROLLBACK) or request.direction == "up"
     if not starts or request.is_manual or service.rollout.reversible:
         return
-    if missing := _examine(service, endpoint, container, can_wait=False)[0]:
+    if missing := _find_blocking_source(service, endpoint, container, can_wait=False)[0]:
         endpoint.state.update(container.id, missing_source=(container.started_at, missing))
         raise Refused(_MISSING.format(missing), code="data_missing")
 
@@ -37,7 +37,10 @@ def check_files(endpoint: Endpoint, container: Container) -> None:
 
 
 def source_risk(call: ActuationCall, endpoint: Endpoint, container: Container, *, compares: bool) -> str:
-    """Why an automatic deploy has to wait, or "". A restart does not end that, since it creates a missing source."""
+    """Return the reason why a missing or changed bind source blocks an automatic deploy, or "".
+
+    A restart does not end the block, since it creates a missing source.
+    """
     engine, (key, run, path, risk) = endpoint.engine, endpoint.state.history(container.id).held_deploy
     if key == call.key or (path and run != container.started_at):
         return risk
@@ -45,7 +48,7 @@ def source_risk(call: ActuationCall, endpoint: Endpoint, container: Container, *
         return f"{required} went missing on the host, and a new container needs it: move it back"
     found, reason = engine.missing_source(binds(container, strict=False)), _MISSING
     if not found and compares:
-        found, reason = _examine(call.service, endpoint, container, can_wait=True)
+        found, reason = _find_blocking_source(call.service, endpoint, container, can_wait=True)
         found = found or unmountable_source(engine, container)
     risk = found and reason.format(found)
     if found or path:
@@ -54,8 +57,8 @@ def source_risk(call: ActuationCall, endpoint: Endpoint, container: Container, *
 
 
 def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) -> Replica:
-    """A failed replica is incurable once an action has found one of its folders missing."""
-    path = _recorded(endpoint, replica.container)
+    """Mark a failed replica as incurable if an action has found one of its folders missing."""
+    path = _recorded_missing_source(endpoint, replica.container)
     if path and replica.status is InstanceStatus.UP:  # the next action checks again
         endpoint.state.update(replica.container.id, missing_source=(-1, ""))
     if not path or replica.status is not InstanceStatus.DOWN or service.rollout.reversible:
@@ -63,10 +66,17 @@ def with_missing_source(service: Service, endpoint: Endpoint, replica: Replica) 
     return replace(replica, incurable=True, lacks_data=True, detail=f"{_MISSING.format(path)}, and then restart it")
 
 
-def _examine(service: Service, endpoint: Endpoint, container: Container, *, can_wait: bool) -> tuple[str, str]:
-    """The writable source that holds up a start, or "", and the reason. Other changes are reported after the start."""
+def _find_blocking_source(
+    service: Service, endpoint: Endpoint, container: Container, *, can_wait: bool
+) -> tuple[str, str]:
+    """Return the writable bind source that blocks a start, or "", and a template for the reason.
+
+    Other changes are reported after the start.
+    """
     engine, spec, created = endpoint.engine, spec_of(service), binds(container, strict=False)
-    if missing := _recorded(endpoint, container) or engine.missing_source(each for each in created if each["RW"]):
+    if missing := _recorded_missing_source(endpoint, container) or engine.missing_source(
+        each for each in created if each["RW"]
+    ):
         return missing, _MISSING
     mounts = {each["Destination"]: each for each in data_folders(container) if spec.guard_folders}
     known = {path: endpoint.state.folders(spec.selector).get(path, KnownFolder()) for path in mounts}
@@ -82,7 +92,7 @@ def _examine(service: Service, endpoint: Endpoint, container: Container, *, can_
     return "", _MISSING
 
 
-def _recorded(endpoint: Endpoint, container: Container) -> str:
-    """The source that has vanished in its current run, or ""."""
+def _recorded_missing_source(endpoint: Endpoint, container: Container) -> str:
+    """Return the bind source that was recorded as missing in the container's current run, or ""."""
     run, path = endpoint.state.history(container.id).missing_source
     return path if run == container.started_at else ""

@@ -37,6 +37,7 @@ class ExternalChecks:
         self._services: dict[str, Service] = {}  # by selector
 
     def declare(self, services: Iterable[Service]) -> None:
+        """Register the services that declare a health check, and forget those that no longer do."""
         for service in services:
             spec = spec_of(service)
             if spec.health.kind is HealthKind.ALIVE:
@@ -48,7 +49,10 @@ class ExternalChecks:
         self._monitor.close()
 
     def probe(self, by_service: Iterable[Sequence[Container]], addresses: Mapping[str, str], at: Micros) -> None:
-        """Probe those that run and have a check. `addresses` are by container id, for those that share a network."""
+        """Probe the running containers that have a declared check.
+
+        `addresses` gives, by container id, the address of each container that shares another's network.
+        """
         planned = [
             [probe for container in containers if (probe := self._probe_of(container, addresses)) is not None]
             for containers in by_service
@@ -85,22 +89,22 @@ class ExternalChecks:
         if container.state != "running" or (service := self._service_of(container)) is None:
             return None
         check = spec_of(service).health
-        return Probe(_key(container, check), check, partial(self._run, service, container, addresses))
+        return Probe(_key(container, check), check, partial(self._probe_container, service, container, addresses))
 
     def _service_of(self, container: Container) -> Service | None:
         specs = labels.specs_of(container.name, container.labels) if self._services else ()
         return next(filter(None, (self._services.get(spec.selector) for spec in specs)), None)
 
-    def _run(self, service: Service, container: Container, addresses: Mapping[str, str]) -> ProbeResult:
+    def _probe_container(self, service: Service, container: Container, addresses: Mapping[str, str]) -> ProbeResult:
         check, address = spec_of(service).health, container.address or addresses.get(container.id, "")
         if not address and _uses_address(check):
             return ProbeResult(None, "the container has no IP address")
-        result = self._result(service, container, address)
+        result = self._run_check(service, container, address)
         if not result.ok and (problem := missing_route(check, container, address)):
             return ProbeResult(None, problem, unreachable=True)
         return result
 
-    def _result(self, service: Service, container: Container, address: str) -> ProbeResult:
+    def _run_check(self, service: Service, container: Container, address: str) -> ProbeResult:
         spec = spec_of(service)
         check = spec.health
         values = {"address": address, "container": container.name, "name": service.name}
@@ -126,5 +130,8 @@ def missing_route(check: HealthCheck, container: Container, address: str) -> str
 
 
 def _key(container: Container, check: HealthCheck) -> object:
-    """An edited check starts a new history, since the old one's passes say nothing about it."""
+    """Return the key of a probe history, which depends on the container's run and the check's target.
+
+    An edited check starts a new history, since the old check's passes say nothing about it.
+    """
     return container.identity, check.target

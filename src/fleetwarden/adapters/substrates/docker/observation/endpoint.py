@@ -48,7 +48,7 @@ FUTILE_FOR: Micros = 1800 * SECOND  # so that a hidden cause costs at most two r
 
 
 class KnownLayout(NamedTuple):
-    """What `data.layout` has last made of the list of containers, and the records that were decided from that."""
+    """The latest result of `data.layout` for the container list, and the records derived from it."""
 
     host: Host
     listed: Sequence[Listed] | None
@@ -57,7 +57,10 @@ class KnownLayout(NamedTuple):
 
 
 class Endpoint:
-    """`listed`, `healers` and `last` keep the latest read, for checks that may do no I/O."""
+    """One Docker engine, with its event stream, stored state and replicas.
+
+    `listed`, `healers` and `last` keep the latest read, for checks that may do no I/O.
+    """
 
     def __init__(
         self,
@@ -128,7 +131,7 @@ class Endpoint:
         acting, remembered = self.in_action(), self.state.container_ids()
         self.listed = listed = self._list(selectors, acting, observing=observing)
         self._by_project, self._jobs = _by_project(listed), jobs_among(listed)
-        self._forget(remembered.difference(entry.id for entry in listed))
+        self._forget_absent(remembered.difference(entry.id for entry in listed))
         self.healers = [healer for entry in listed if entry.is_healer and (healer := self.inventory.details(entry))]
         groups: dict[str, list[Container]] = {selector: [] for selector in selectors}
         for entry in (each for each in listed if not labels.is_on_trial(each.name, each.labels or {})):
@@ -144,12 +147,14 @@ class Endpoint:
         if probe_at is not None and self.probe(list(groups.values()), probe_at):
             groups = {selector: list(map(self.checks.applied_to, group)) for selector, group in groups.items()}
         acting |= self.in_action()
-        found = {selector: self._pair(group, acting=selector in acting) for selector, group in groups.items()}
+        found = {
+            selector: self._pair_into_replicas(group, acting=selector in acting) for selector, group in groups.items()
+        }
         self.last.update(found)
         return found
 
     def _without_removed(self, selector: str, containers: list[Container]) -> list[Container]:
-        """A container that a scale-down has removed is no replica, even while it finishes its work."""
+        """Filter out the containers that a scale-down has removed, even if they are still finishing work."""
         kept, removed = list[Container](), list[Container]()
         for container in containers:
             cause = self.departures.cause_of(container)
@@ -177,8 +182,11 @@ class Endpoint:
         idle = len(selectors) > 1 and self.events.quiet and not acting
         return self.inventory.confirmed_list() if idle else self.inventory.list()
 
-    def _forget(self, absent: Collection[str]) -> None:
-        """The exit of a container that the engine has removed may still be on its way."""
+    def _forget_absent(self, absent: Collection[str]) -> None:
+        """Forget the state of containers that no longer exist.
+
+        A container that the engine removed by itself is kept briefly, because its exit event may still arrive.
+        """
         now = self.clock.monotonic()
         removed = (each for each in absent if self.state.history(each).auto_removed_run >= 0)
         self._kept_until = kept = {each: self._kept_until.get(each, now + EVENT_LAG_S) for each in removed}
@@ -187,26 +195,30 @@ class Endpoint:
     def probe(self, by_service: Sequence[Sequence[Container]], at: Micros) -> bool:
         """Run the declared health checks of these containers, and return whether there were any."""
         checked = [container for containers in by_service for container in containers if container.probed_by_plane]
-        shared = {each.id: owner.address for each in checked if (owner := self._owners(each).get("network"))}
+        shared = {each.id: owner.address for each in checked if (owner := self._namespace_owners(each).get("network"))}
         if checked:
             self.checks.probe(by_service, shared, at)
         return bool(checked)
 
     def replicas_of(self, spec: DockerSpec, *, observed: bool = False) -> Sequence[Replica]:
-        """With `observed`, reuse the observation that the caller has just made: a list is the engine's slowest read."""
+        """Return one workload's replicas.
+
+        With `observed`, reuse the observation that the caller has just made, since a list is the engine's slowest read.
+        """
         known = self.last.get(spec.selector, ()) if observed else ()
         if known and all(replica.leftover is None for replica in known):
             return known
         return self.replicas([spec.selector])[spec.selector]
 
     def replica(self, container: Container, leftover: Container | None = None, *, acting: bool = False) -> Replica:
+        """Evaluate a container's state and history, and return it as a replica with a status."""
         cause = self.departures.cause_of(container) or self.state.exit_cause(container, self.clock.now())
         declared = any(spec in self._jobs for spec in labels.specs_of(container.name, container.labels))
         # A replacement suspends the old container's restart policy and stops it, which does not make that a job.
         by_itself = cause is not ExitCause.INTERRUPTED and not (leftover is not None and leftover.restarts)
         job = declared or (by_itself and container.ended_like_a_job and self._others_restart(container))
         status, detail = own_state = container.status(cause, job=job)
-        lost, cannot_start = followers.shared_namespaces(container, self._owners(container))
+        lost, cannot_start = followers.shared_namespaces(container, self._namespace_owners(container))
         on_request_only, restart_due = container.on_request_only(cause, job=job), ""
         starting_since, history = self._starting_since(container), self.state.history(container.id)
         earlier = history.ended_runs(checked=bool(container.health))[: (restarts := history.restarts(container))]
@@ -219,7 +231,7 @@ class Endpoint:
             status, detail = InstanceStatus.STARTING, "not probed since its pause"
             self.inventory.invalidate(container.id)  # no event announces another failure
         if starting_since is not None and not on_request_only:
-            on_request_only = self._restart_was_futile(container)
+            on_request_only = self._futile_restart_reason(container)
         halfway = container.unstarted or (container.state == "exited" and cause is ExitCause.INTERRUPTED)
         interrupted = halfway and not (acting or container.start_error)
         exempt = acting or job or cause is ExitCause.STOPPED
@@ -272,13 +284,13 @@ class Endpoint:
         )
 
     def _disconnection(self, container: Container) -> tuple[Container, str]:
-        if container.state != "running" or (owner := self._owners(container).get("network")) is None:
+        if container.state != "running" or (owner := self._namespace_owners(container).get("network")) is None:
             return disconnection(container, self._served_as(container))
         reason = disconnection(owner, self._served_as(owner))[1]
         return container, reason and f"shares the network of {owner.name}, which {reason}"
 
     def _served_as(self, container: Container) -> Iterator[Served]:
-        """The revisions of its workload, the stable one first."""
+        """Yield the served revisions of the container's workload, the stable revision first."""
         for selector in (spec.selector for spec in labels.specs_of(container.name, container.labels)):
             yield from filter(None, (self.served.get(selector, each) for each in self.state.revisions(selector)))
 
@@ -299,7 +311,10 @@ class Endpoint:
         return starting_since > container.started_at or is_recovering(self.engine, container)
 
     def _starting_since(self, container: Container) -> Micros | None:
-        """When its run or its recovery began, unless it has been healthy since. The engine keeps only five probes."""
+        """Return when the container's run or recovery began, or None if it has been healthy since.
+
+        Healthy runs are recorded, because the engine keeps only five probes.
+        """
         since = max(container.started_at, self.state.history(container.id).recovering_since)
         if container.health == "healthy":
             self.state.advance(container.id, "healthy_run", since)
@@ -317,9 +332,10 @@ class Endpoint:
 
     @contextmanager
     def acting_on(self, spec: DockerSpec, replicas: Sequence[Replica]) -> Iterator[None]:
-        """Within this block the workload's intermediate states are not failures, and no other action may change it.
+        """Mark the workload as being changed by an action for the duration of the block.
 
-        A second service can select the same container: by its name instead of its Compose service, or the reverse.
+        Its intermediate states are then not failures, and no other action may change it. A second service can select
+        the same container: by its name instead of its Compose service, or the reverse.
         """
         aliases = {alias for replica in replicas for alias in labels.specs_of(replica.name, replica.container.labels)}
         selectors = {spec.selector, *(alias.selector for alias in aliases)}
@@ -335,7 +351,10 @@ class Endpoint:
                 self._acting.remove(selectors)
 
     def in_rollout(self, spec: DockerSpec, *, active: bool) -> None:
-        """Like `acting_on`, for a rollout, which repeats this call for as long as it is replacing a replica."""
+        """Mark or unmark the workload as being changed by a rollout, like `acting_on`.
+
+        The mark expires, so a rollout repeats this call for as long as it is replacing a replica.
+        """
         with self._lock:
             self._rolling.pop(spec.selector, None)
             if active:
@@ -367,8 +386,11 @@ class Endpoint:
         self.events.close()
         self.engine.close()
 
-    def _pair(self, containers: Sequence[Container], *, acting: bool) -> list[Replica]:
-        """A container and its replacement are one replica: the replacement counts once it has taken over."""
+    def _pair_into_replicas(self, containers: Sequence[Container], *, acting: bool) -> list[Replica]:
+        """Group containers into replicas.
+
+        A container and its replacement are one replica, and the replacement counts once it has taken over.
+        """
         # While Compose recreates a replica, the second container's name is prefixed with a short id.
         names = {container.name for container in containers}
         single = {each.id: each for each in containers if not (each.name[12:13] == "_" and each.name[13:] in names)}
@@ -386,12 +408,12 @@ class Endpoint:
             replicas.append(replica)
         return sorted(replicas, key=lambda replica: (replica.container.number, replica.container.name))
 
-    def _owners(self, container: Container) -> dict[str, Container | None]:
-        """By shared namespace: its owner, or None if that was removed."""
+    def _namespace_owners(self, container: Container) -> dict[str, Container | None]:
+        """Return the owner of each namespace that the container shares, or None for a removed owner."""
         entries = {name: followers.owner_among(self.listed, owner) for name, owner in container.namespaces.items()}
         return {name: self.inventory.details(entry) if entry else None for name, entry in entries.items()}
 
-    def _restart_was_futile(self, container: Container) -> str:
+    def _futile_restart_reason(self, container: Container) -> str:
         """Why a container that has been unhealthy since the plane restarted it is left alone for a while, or ""."""
         started = container.started_at
         if not 0 <= self.state.history(container.id).own_run < started:
@@ -445,7 +467,7 @@ class Endpoint:
         return not (declared or server) and self._others_restart(container)
 
     def project_of(self, container: Container) -> dict[str, list[Container]]:
-        """The containers of its Compose project, by service."""
+        """Return the containers of this container's Compose project, by service."""
         found = defaultdict[str, list[Container]](list)
         for entry in self._listed_beside(container):
             spec = labels.specs_of(entry.name, entry.labels or {})[-1]

@@ -65,7 +65,7 @@ class EventWatcher:
 
     @property
     def unchanged_s(self) -> float:
-        """For how long no container is known to have changed, other than in its health."""
+        """Return the seconds since any container changed other than in health, or 0 while disconnected."""
         return self._clock.monotonic() - self._changed_s if self._connected else 0.0
 
     @property
@@ -79,16 +79,19 @@ class EventWatcher:
         return self.announces and self.unchanged_s > QUIET_S
 
     def image_epoch(self, image: str) -> int:
-        """It changes when that image may have, but at most once a minute."""
+        """Return a cache key that changes when the image may have changed, but at most once a minute."""
         heard = min(self._clock.monotonic(), self._images_changed_s + 60)
         return max(int(heard // 60), self._due_minute(image))
 
     def tag_epoch(self, owner: str) -> object:
-        """It changes when a tag may have been removed."""
+        """Return a cache key that changes when a tag may have been removed."""
         return self._tag_removals, self._due_minute(owner)
 
     def _due_minute(self, key: str) -> int:
-        """The last in which to read again, in case an event was lost. The keys are spread over the hour."""
+        """Return the latest minute in which the key was due to be read again, in case an event was lost.
+
+        The keys are spread over the hour.
+        """
         minute = int(self._clock.monotonic() // 60)
         return minute - (minute + crc32(key.encode())) % 60 if self.announces else minute
 
@@ -173,11 +176,11 @@ class EventWatcher:
             elif not event["Action"].startswith("health_status"):
                 self._changed_s = self._clock.monotonic()
         if kind == "container":
-            self._record(event, replayed=replayed)
+            self._record_container_event(event, replayed=replayed)
             if event["Action"].startswith(("start", "die", "unpause", "health_status")):
                 self._on_event(actor["Attributes"].get("name", ""), actor["Attributes"])
 
-    def _record(self, event: Json, *, replayed: bool) -> None:
+    def _record_container_event(self, event: Json, *, replayed: bool) -> None:
         action, container_id, attributes = event["Action"], event["Actor"]["ID"], event["Actor"]["Attributes"]
         at, history = from_wall(event["timeNano"] // 1000), self._state.history(container_id)
         if SWARM_SERVICE in attributes:  # Swarm replaces its own tasks

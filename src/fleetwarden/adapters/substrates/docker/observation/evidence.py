@@ -58,7 +58,7 @@ def container_source(endpoint: Endpoint, replica: Replica) -> LogSource:
 
 
 def task_sources(endpoint: Endpoint, spec: DockerSpec) -> Iterator[LogSource]:
-    """The log of a slot that is down is that of the task which has exited."""
+    """Yield a log source for each slot of a Swarm service. A slot that is down uses its exited task."""
     for service in read_services(endpoint.engine, [spec.swarm]).values():
         for name, tasks in service.slots.items():
             instance = service.instance(name)
@@ -112,30 +112,34 @@ class Capture:
         crashed_at = _end_of_run([at for at, _ in timed], to_wall(container.finished_at), to_wall(container.started_at))
         output = "\n".join(line for at, line in timed if at <= crashed_at).encode()
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
-        return self._redacted(output, variables, container.env, WITHHELD)
+        return self._redact_output(output, variables, container.env, WITHHELD)
 
     def tasks(self, spec: DockerSpec) -> Iterator[InstanceEvidence]:
         for source in task_sources(self._endpoint, spec):
             if self._only is None or source.replica.id in self._only:
-                tail = self._tail(source.path, source.variables, source.env, withheld()) if source.path else _Tail()
+                tail = (
+                    self._read_log_tail(source.path, source.variables, source.env, withheld())
+                    if source.path
+                    else _Tail()
+                )
                 yield replace(source.replica, **tail._asdict())
 
     def tail(self, container: Container) -> _Tail:
-        """The container's last lines, or those before its last crash, fit to be stored and sent."""
+        """Return the container's last log lines, or those before its last crash, with secrets masked."""
         crash = self._until_crash(container)
         tail = crash if crash.lines else self._log(container)
         return _Tail(harmless_words(tail.lines, (container.name, container.version)), tail.cut)
 
     def _log(self, container: Container, since: Micros = 0) -> _Tail:
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container)
-        return self._tail(f"/containers/{container.id}", variables, container.env, WITHHELD, since)
+        return self._read_log_tail(f"/containers/{container.id}", variables, container.env, WITHHELD, since)
 
     def of_command(self, container: Container, command: Sequence[str], output: bytes) -> tuple[str, ...]:
-        """The last lines of a command that ran in this container, fit to be stored and sent."""
+        """Return the last lines of a command's output in this container, masked for storing and sending."""
         variables = partial(container_variables, self._endpoint.engine, self._endpoint.compose, container, also=command)
-        return harmless_words(self._redacted(output, variables, container.env, WITHHELD).lines, (container.name,))
+        return harmless_words(self._redact_output(output, variables, container.env, WITHHELD).lines, (container.name,))
 
-    def _tail(
+    def _read_log_tail(
         self,
         path: str,
         variables: Callable[[], Mapping[str, str] | None],
@@ -148,9 +152,9 @@ class Capture:
             output = unframe(self._endpoint.engine.read(f"{path}/logs", **query))
         except EngineError:  # some logging drivers cannot be read
             output = b""
-        return self._redacted(output, variables, env, instead)
+        return self._redact_output(output, variables, env, instead)
 
-    def _redacted(
+    def _redact_output(
         self, output: bytes, variables: Callable[[], Mapping[str, str] | None], env: Mapping[str, str], instead: str
     ) -> _Tail:
         truncated = len(output) > READ_BYTES_MAX

@@ -16,39 +16,45 @@ from fleetwarden.adapters.substrates.docker.workloads.container import Container
 
 
 def disconnection(container: Container, served: Iterable[Served]) -> tuple[Container, str]:
-    """It under the revision that it had, since nobody has released another, and why it is down, or ""."""
+    """Check for a lost network, and return the container and the reason why it is down, or "".
+
+    A container that has lost a network keeps its earlier revision, since nobody has released another.
+    """
     if not (container.disconnected or container.state == "running"):
         return container, ""
-    before = _as_connected(container, [each for revision in served for each in revision.containers.values()])
-    if before.inspection == container.inspection or not (lost := _needed(before, container)):
+    before = _connected_record(container, [each for revision in served for each in revision.containers.values()])
+    if before.inspection == container.inspection or not (lost := _lost_connections(before, container)):
         return container, "has no network: connect it to one, or recreate it" * container.disconnected
     body = json.loads(container.inspection)
     body["NetworkSettings"]["Networks"] = {**_networks(container), **lost}
     whole = Container.removed(json.dumps(body).encode(), container.image_id)
-    commands = " && ".join(_reconnection(container, *each) for each in lost.items())
+    commands = " && ".join(_reconnect_command(container, *each) for each in lost.items())
     if _networks(container).keys() - _networks(before).keys():  # Compose drops the aliases in a network that it renames
         commands += "; if that network was renamed, recreate the container with --force-recreate"
     what = "network aliases" if lost.keys() <= _networks(container).keys() else "network"
     return replace(container, revision=whole.revision, settings=whole.settings), f"has lost its {what}: {commands}"
 
 
-def _as_connected(container: Container, stored: Sequence[Container]) -> Container:
-    """Its latest record, or an earlier one if it has only left a network that was added by hand.
+def _connected_record(container: Container, stored: Sequence[Container]) -> Container:
+    """Return the stored record that shows which networks the container should have.
 
-    A canary has no record yet, and has the networks of the container that it was cloned from.
+    That is its latest record, or an earlier one if it has only left a network that was added by hand. A canary has no
+    record yet, and has the networks of the container that it was cloned from.
     """
     if own := [each for each in stored if each.id == container.id]:
         changed = own[0].inspection != container.inspection
-        return next((each for each in own if changed and _declared(each) == _declared(container)), own[0])
+        return next(
+            (each for each in own if changed and _declared_networks(each) == _declared_networks(container)), own[0]
+        )
     if any(each.revision == container.revision for each in stored):
         return container
     return next((each for each in stored if each.id == container.labels.get(SOURCE)), container)
 
 
-def _needed(before: Container, container: Container) -> Mapping[str, Any]:
-    """The connections that it has lost and needs, with their settings."""
+def _lost_connections(before: Container, container: Container) -> Mapping[str, Any]:
+    """Return the network connections that the container has lost and needs, with their settings."""
     had, present = _networks(before), _networks(container)
-    declared, named = _declared(before), _declared(container)
+    declared, named = _declared_networks(before), _declared_networks(container)
     lost = set() if named - had.keys() else declared - named  # else it has moved to another network
     if before.id != container.id or container.labels.get(f"{COMPOSE}service") == container.name:
         lost -= present.keys()  # a clone gets its aliases late, and a container's own name needs none
@@ -58,8 +64,11 @@ def _needed(before: Container, container: Container) -> Mapping[str, Any]:
     return {name: had[name] | {"Aliases": sorted(set(had[name].get("Aliases") or ()) - own)} for name in sorted(lost)}
 
 
-def _declared(container: Container) -> set[str]:
-    """Compose gives it the name of its service as an alias in each network that its file declares."""
+def _declared_networks(container: Container) -> set[str]:
+    """Return the container's networks that its Compose file declares.
+
+    Compose gives a container the name of its service as an alias in each of them.
+    """
     service = container.labels.get(f"{COMPOSE}service")
     return {name for name, settings in _networks(container).items() if service in (settings.get("Aliases") or ())}
 
@@ -68,7 +77,7 @@ def _networks(container: Container) -> Mapping[str, Any]:
     return json.loads(container.inspection)["NetworkSettings"]["Networks"] or {}
 
 
-def _reconnection(container: Container, network: str, settings: Mapping[str, Any]) -> str:
+def _reconnect_command(container: Container, network: str, settings: Mapping[str, Any]) -> str:
     fixed, options = settings.get("IPAMConfig") or {}, [("alias", each) for each in settings["Aliases"]]
     options += [("ip", fixed.get("IPv4Address")), ("ip6", fixed.get("IPv6Address"))]
     given = (f"--{option}={value}" for option, value in options if value)

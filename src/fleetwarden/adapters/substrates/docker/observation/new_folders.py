@@ -37,11 +37,11 @@ class _Start(NamedTuple):
         return max(self.container.started_at - _START_LAG, min(self.container.finished_at, self.container.started_at))
 
     def older(self, than: Micros) -> set[str]:
-        """An empty file, such as `.gitkeep`, is no data."""
+        """Return the files last modified before `than`, except empty ones such as `.gitkeep`."""
         return {name for name, each in self.folder.files.items() if each.size and each.modified_at < than}
 
     def shrunk(self, before: KnownFolder) -> set[str]:
-        """The files with less than half of their size."""
+        """Return the files that have less than half of their earlier size, except log, pid and lock files."""
         found = (name for name, each in self.folder.files.items() if each.size * 2 < before.lasting.get(name, 0))
         return {name for name in found if not name.endswith((".log", ".pid", ".lock"))}
 
@@ -55,6 +55,7 @@ class FolderWatch:
         self._ended_at: dict[str, Micros] = {}  # when the run that was last read was first seen to be over
 
     def due(self, selector: str, replicas: Sequence[Replica]) -> Container | None:
+        """Return the workload's newest running container if its data folders are due for a read, or None."""
         running = {each.container.started_at: each.container for each in replicas if each.container.state == "running"}
         run, _, due_at = self._schedule.get(selector, (-1, 0, 0))
         if run in running:
@@ -67,7 +68,10 @@ class FolderWatch:
         return latest if is_due else None
 
     def read(self, due: Mapping[str, Container]) -> str:
-        """By selector. It may be slow. A read that fails is repeated later, so it returns no failure."""
+        """Read and record the data folders of the due containers, given by selector. This may be slow.
+
+        A read that fails is repeated later, so the returned failure message is always "".
+        """
         for selector, container in due.items():
             now, mounts = self._endpoint.clock.now(), [each for each in data_folders(container) if not propagates(each)]
             run, first_at, _ = self._schedule.get(selector, (-1, 0, 0))
@@ -76,14 +80,15 @@ class FolderWatch:
             self._schedule[selector] = container.started_at, first_at, now + max(_FIRST_INTERVAL, now - first_at)
             with suppress(EngineError):
                 known = self._endpoint.state.folders(selector)
-                found = {each["Destination"]: self._read(container, each, known, ended_at) for each in mounts}
+                found = {each["Destination"]: self._read_folder(container, each, known, ended_at) for each in mounts}
                 folders = {path: each for path, each in found.items() if each is not None}
                 if folders:
-                    self._require_run(container)
+                    self._require_same_run(container)
                 self._endpoint.state.record_folders(selector, folders)
         return ""
 
     def applied(self, selector: str, observed: ObservedService) -> ObservedService:
+        """Add a warning to the observation if a data folder is new, empty or unreadable."""
         folders = self._endpoint.state.folders(selector).values()
         if not (new := [each for each in folders if each.is_new]):
             unread = " and ".join(each.source for each in folders if each.is_unreadable)
@@ -96,13 +101,13 @@ class FolderWatch:
         )
         return replace(observed, warning=warning, lost_data_at=new[0].run)
 
-    def _require_run(self, container: Container) -> None:
-        """A listing must not be attributed to a run that has ended meanwhile."""
+    def _require_same_run(self, container: Container) -> None:
+        """Raise EngineError if the container's run has ended, so that no listing is attributed to it."""
         now = Container.from_inspection(self._endpoint.engine.get(f"/containers/{container.id}/json"))
         if (now.state, now.started_at) != ("running", container.started_at):
             raise EngineError(f"{container.name} has stopped")
 
-    def _read(
+    def _read_folder(
         self, container: Container, mount: Json, known: Mapping[str, KnownFolder], ended_at: Micros
     ) -> KnownFolder | None:
         before, run = known.get(mount["Destination"], KnownFolder()), container.started_at
@@ -113,7 +118,7 @@ class FolderWatch:
             return None
         start = _Start(folder, container, ended_at)
         if run > before.run:
-            before = _after_start(before, start)
+            before = _record_after_start(before, start)
         elif is_same(folder.identity, before.identity) is False:  # the host has another folder by now
             return before
         older, databases = start.older(start.at), [name for name in folder.files if DATABASE_FILE.search(f"/{name}")]
@@ -133,13 +138,16 @@ class FolderWatch:
 
 
 def _without_listing(before: KnownFolder, run: Micros) -> KnownFolder:
-    """Known files are kept for a later comparison. Without any, only the check before the start is evidence."""
+    """Return a folder's record for a run in which the folder could not be listed.
+
+    Known files are kept for a later comparison. Without any, only the check before the start is evidence.
+    """
     if run <= before.run:
         return before
     return replace(before, is_new=False) if before.files else KnownFolder(run=run, is_new=0 < before.suspect_run < run)
 
 
-def _after_start(before: KnownFolder, start: _Start) -> KnownFolder:
+def _record_after_start(before: KnownFolder, start: _Start) -> KnownFolder:
     identity, (lost, substitute) = start.folder.identity, before.swap
     if (same := is_same(identity, before.identity)) or is_same(identity, lost):
         return KnownFolder(swap=before.swap)
@@ -150,7 +158,10 @@ def _after_start(before: KnownFolder, start: _Start) -> KnownFolder:
 
 
 def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
-    """Of another folder. A new database has the names of the old one, and a job may create it before the start."""
+    """Whether a different folder lacks the old data, and so is not a copy of the earlier folder.
+
+    Names prove nothing: a new database has the file names of the old one, and a job may create it before the start.
+    """
     if before.has_database and not before.is_new:
         ends = (each for each in (start.ended_at, start.container.finished_at) if each > before.run)
         return any(map(DATABASE_FILE.search, start.shrunk(before))) or not start.older(min((start.at, *ends)))
@@ -158,7 +169,10 @@ def _is_no_copy(before: KnownFolder, start: _Start) -> bool:
 
 
 def _has_lost_all(before: KnownFolder, start: _Start) -> bool:
-    """Without its inode. Beside other data, a folder that was empty before the start is taken for a spool."""
+    """Whether a folder whose inode is unknown has lost all of its earlier data.
+
+    If the container has other data, a folder that was empty before the start is assumed to be a spool.
+    """
     container, shrunk = start.container, start.shrunk(before)
     older = start.older(start.at) - {name for name in shrunk if DATABASE_FILE.search(name)}
     if older or not before.lasting or start.folder.files.keys() & (before.lasting.keys() - shrunk):

@@ -86,7 +86,7 @@ class PortProbes:
         selector = spec_of(service).selector
         if container.id in self._listeners and not any(each.ports for each in self._state.listened(selector)):
             return False  # like its predecessors it has opened no port, so that probe would run until its time limit
-        self._begin(container, lambda: self._ask(selector, container, confirm_s))
+        self._begin(container, lambda: self._probe_and_record(selector, container, confirm_s))
         return container.id in self._running
 
     def await_probe(self, container: Container) -> None:
@@ -94,7 +94,7 @@ class PortProbes:
         if (running := self._running.get(container.id)) is not None:
             wait([running], READ_TIMEOUT_S / 2)
 
-    def _ask(self, selector: str, container: Container, confirm_s: float) -> None:
+    def _probe_and_record(self, selector: str, container: Container, confirm_s: float) -> None:
         known = self._state.listened(selector)
         own = next((each for each in known if each.revision == container.revision), None)
         spoke_http = {port for each in known for port, status in each.ports.items() if status}
@@ -116,7 +116,10 @@ class PortProbes:
     # The start of a new container
 
     def expect(self, service: Service, old: Container, new: Container) -> None:
-        """Have a container count as starting until it listens, if the old one did. Both may be the same."""
+        """Make the new container count as starting until it listens, if the old container listened.
+
+        `old` and `new` may be the same container.
+        """
         answer = self._answers.get(old.id)
         if answer is not None and answer.ports and is_probed(service) and not old.health:
             before = Listening(revision=old.revision, ports=answer.ports, published=old.published)
@@ -137,12 +140,12 @@ class PortProbes:
         history = self._state.history(container.id)
         is_due = history.port_wait is not None or not (history.listened or container.id in self._answers)
         if container.state == "running" and is_due and is_probed(service):
-            self._begin(container, lambda: self._listen(container))
+            self._begin(container, lambda: self._wait_until_listening(container))
         elif container.state != "running":
             self.await_probe(container)  # its helper has ended with it
         return self._state.history(container.id).listened
 
-    def _listen(self, container: Container) -> None:
+    def _wait_until_listening(self, container: Container) -> None:
         port_wait = self._state.history(container.id).port_wait
         awaited = () if port_wait is None else port_wait.ports
         self._listeners.add(container.id)
@@ -193,32 +196,38 @@ class PortProbes:
         elif container.address and self.polls.of(replica.name, container.identity) is None:
             selector = spec_of(service).selector
             is_settled = seconds(self._clock.now() - container.started_at) > SETTLED_S
-            statuses = self._statuses(selector, container) if is_settled else {}
+            statuses = self._known_port_statuses(selector, container) if is_settled else {}
             expected = [port for port, status in statuses.items() if 0 < status < SERVER_ERROR]
             locate = partial(self._routes, selector, container)
             self.polls.begin(
                 replica.name, Poll(service=service.name, run=container.identity, locate=locate, expected=expected)
             )
 
-    def _statuses(self, selector: str, container: Container) -> Mapping[int, int]:
-        """How the container's revision has answered a helper, without the ports of servers that come and go."""
+    def _known_port_statuses(self, selector: str, container: Container) -> Mapping[int, int]:
+        """Return the recorded HTTP status of each port of the container's revision, except ephemeral ports."""
         known = (each.ports for each in self._state.listened(selector) if each.revision == container.revision)
         return {port: status for port, status in next(known, {}).items() if port < FIRST_EPHEMERAL}
 
     def _routes(self, selector: str, container: Container) -> Routes | None:
-        """The addresses on another machine's engine mean nothing here, and may be those of strangers."""
+        """Return the addresses at which the plane can reach the container's ports directly, or None.
+
+        The addresses on another machine's engine mean nothing here, and may belong to unrelated hosts.
+        """
         try:
             is_neighbour = runs_the_plane(self._engine)
         except EngineError:
             return None
         if not (is_neighbour or self._engine.address.startswith("unix:")):
             return None
-        statuses = self._statuses(selector, container)
+        statuses = self._known_port_statuses(selector, container)
         http, silent = ([port for port in statuses if bool(statuses[port]) is spoke] for spoke in (True, False))
         return routes_to(container, http, silent, is_neighbour=is_neighbour)
 
     def _remove_abandoned(self) -> None:
-        """Whoever has started a helper reads its result and removes it within moments of its end."""
+        """Remove the probe helpers that ended a while ago.
+
+        They are abandoned, because whoever starts a helper reads its result and removes it within moments of its end.
+        """
         now_s, ended = self._clock.monotonic(), (each for each in self._inventory().probes if each.state != "running")
         self._ended_s = {each.id: self._ended_s.get(each.id, now_s) for each in ended}
         for helper in [each for each, since_s in self._ended_s.items() if now_s - since_s > SLACK_S]:

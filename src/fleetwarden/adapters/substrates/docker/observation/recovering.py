@@ -18,7 +18,10 @@ _LOG = re.compile(
 
 
 def is_recovering(engine: Engine, container: Container) -> bool:
-    """By its failed probe or, since many probes are quiet, by the last line of its log."""
+    """Whether a data store is recovering, judged by its failed probe or the last line of its log.
+
+    The log is read because many probes print nothing.
+    """
     try:
         line = engine.read(f"/containers/{container.id}/logs", stdout=1, stderr=1, tail=1)[-2000:]
     except EngineError:  # some logging drivers cannot be read

@@ -24,7 +24,7 @@ class Folder(Enum):
 
 
 def compare(engine: Engine, container: Container, mount: Json, known: KnownFolder) -> Folder | None:
-    """None if nothing suggests that its data is missing."""
+    """Return whether a mount's source folder was replaced or emptied, or None if no data seems missing."""
     if engine.is_podman or propagates(mount) or not container.started_at:
         return None
     folder, content, had_files = FolderReader(engine, container, mount), None, bool(known.lasting)
@@ -43,7 +43,10 @@ def compare(engine: Engine, container: Container, mount: Json, known: KnownFolde
 
 
 def unmountable_source(engine: Engine, container: Container) -> str:
-    """The source of a file that a folder has replaced, or "". The engine could not start the container again."""
+    """Return the source of a mounted file that a folder has replaced on the host, or "".
+
+    The engine could not start such a container again.
+    """
     mounts = binds(container, strict=False)
     try:
         if mounts and not (engine.is_podman or any(map(propagates, mounts))):
@@ -58,7 +61,10 @@ def unmountable_source(engine: Engine, container: Container) -> str:
 def _is_successor(
     folder: FolderReader, names: Sequence[str], content: Mapping[str, TarInfo], container: Container, known: KnownFolder
 ) -> bool:
-    """A restored copy or the new build of a site has files under the mounted names, and no newly seeded data."""
+    """Whether the host's new folder is a valid successor, such as a restored copy or a site's new build.
+
+    A successor has files under the mounted names, and no newly seeded data.
+    """
     databases = [name for name in names if DATABASE_FILE.search(f"/{name}")]
     has_database = databases or any(DATABASE_FILE.search(f"/{name}") for name in content)
     is_new = all(each.mtime >= to_wall(container.started_at) // SECOND for each in content.values())

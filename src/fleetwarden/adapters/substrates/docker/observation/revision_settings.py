@@ -19,22 +19,22 @@ _NOT_SETTINGS = ("Env", "Labels", "Image", "NetworkMode", "Links")  # listed in 
 def kept_settings(
     endpoint: Endpoint, spec: DockerSpec, revisions: Collection[Revision]
 ) -> dict[Revision, RevisionSettings]:
-    """Those of the revisions that run or have served. Raises FleetError."""
+    """Return the settings of each given revision that runs or has served. Raises FleetError."""
     if spec.swarm:
         templates = {each.revision: each.template for each in endpoint.templates.of(spec.selector)}
         for service in read_services(endpoint.engine, [spec.swarm]).values():
             templates |= {
                 each: service.spec["TaskTemplate"] for each in revisions if each.definition == service.template
             }
-        return {each: _of_task(templates[each]) for each in revisions if each in templates}
+        return {each: _task_settings(templates[each]) for each in revisions if each in templates}
     containers = {each: kept.like("") for each in revisions if (kept := endpoint.served.get(spec.selector, each))}
     running = (each.container for each in endpoint.replicas_of(spec, observed=True))
     containers = {each.revision: each for each in running} | containers
-    return {each: _of_container(containers[each]) for each in revisions if each in containers}
+    return {each: _container_settings(containers[each]) for each in revisions if each in containers}
 
 
-def _of_container(container: Container) -> RevisionSettings:
-    """Only the settings that are part of the revision, so that two replicas of it do not differ."""
+def _container_settings(container: Container) -> RevisionSettings:
+    """Return the settings that are part of the container's revision, which all of its replicas share."""
     body = msgspec.json.decode(container.inspection)
     declared = {**body["Config"], **body["HostConfig"]}
     settings = {name: declared.get(name) for name in container.settings if name not in _NOT_SETTINGS}
@@ -45,7 +45,7 @@ def _of_container(container: Container) -> RevisionSettings:
     return flattened({**settings, "image": container.version, "env": container.env, "Labels": own, "Mounts": mounts})
 
 
-def _of_task(template: Mapping[str, Any]) -> RevisionSettings:
+def _task_settings(template: Mapping[str, Any]) -> RevisionSettings:
     container = template.get("ContainerSpec", {})
     rest = {
         name: value

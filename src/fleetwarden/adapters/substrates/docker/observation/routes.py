@@ -38,7 +38,7 @@ def routes_to(
     addresses = filter(None, (each.get("IPAddress") for each in (settings["Networks"] or {}).values()))
     if address := attached_among(addresses):
         return {port: (address, port) for port in ports}
-    if not (is_neighbour and (gateway := _gateway())):
+    if not (is_neighbour and (gateway := _default_gateway())):
         return None
     bindings = ((port, each) for port in ports for each in (settings.get("Ports") or {}).get(f"{port}/tcp") or ())
     on_every_address = ("", "0.0.0.0")  # noqa: S104 - nothing is bound
@@ -67,11 +67,14 @@ def runs_the_plane(engine: Engine) -> bool:
 
 @lru_cache(maxsize=1)
 def _attached_networks(_period: int) -> Collection[IPv4Network]:
-    """A host has an interface for each container, so listing them for each would take quadratic time."""
+    """Return the networks that this host is attached to, cached for each `_period`.
+
+    A host has an interface for each container, so listing them for each container would take quadratic time.
+    """
     return [each for each in probes.local_networks() if not each.is_loopback]
 
 
-def _gateway() -> str:
+def _default_gateway() -> str:
     with suppress(OSError), Path("/proc/net/route").open(encoding="ascii") as rows:
         for _, destination, gateway, *_ in map(str.split, rows):
             if destination == "00000000":

@@ -59,7 +59,10 @@ class _Mount(NamedTuple):
 
 
 def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, str] | None:
-    """Swarm reveals a secret through no request: in a task's container, the engine serves it as an empty file."""
+    """Return a task's variables and arguments for masking, or None if its output must be withheld.
+
+    Swarm's secrets cannot be read for masking: in a task's container, the engine serves each as an empty file.
+    """
     spec = template.get("ContainerSpec", {})
     if spec.get("Secrets") and not as_boolean(labels.get(OUTPUT_LABEL)):
         return None
@@ -70,10 +73,10 @@ def task_variables(template: Json, labels: Mapping[str, str]) -> Mapping[str, st
 def container_variables(
     engine: Engine, compose: ComposeFiles, container: Container, *, fresh: bool = True, also: Sequence[str] = ()
 ) -> Mapping[str, str] | None:
-    """Each file as it was first read in this run, and with `fresh` also as it is now.
+    """Return the values to mask in a container's output, or None if its secrets cannot be read.
 
-    `also` is a further command that runs in the container.
-    Podman serves a mounted file only while its container runs.
+    Each file counts as it was first read in this run, and with `fresh` also as it is now. `also` is a further command
+    that runs in the container. Podman serves a mounted file only while its container runs.
     """
     body = json.loads(container.inspection or b"{}")
     config = body.get("Config") or {}
@@ -83,7 +86,7 @@ def container_variables(
         declared = compose.declared(container) if may_declare_extras(container) else Declared()
     variables = {
         **container.env,
-        **argument_variables(command, _health_check(config), *_hooks(container, declared), also),
+        **argument_variables(command, _health_check(config), *_hook_commands(container, declared), also),
     }
     files = _files(container, body) | dict.fromkeys(declared.secrets, "secret")
     variables |= _mounted_settings(engine, container, body, files.keys(), fresh=fresh)
@@ -95,12 +98,12 @@ def container_variables(
             for when, each in (("", content), ("now", read_here(source, FILE_BYTES_MAX + 1) if fresh else b"")):
                 variables |= {f"{when}{path}/{key}": value for key, value in file_variables(name, each).items()}
     outside = {path: name for path, name in files.items() if not PurePosixPath(path).is_relative_to(SECRETS)}
-    has_folder = engine.is_podman or _may_have_folder(container, declared, (*files, *mounts))
+    has_folder = engine.is_podman or _may_have_secrets_folder(container, declared, (*files, *mounts))
     unread = ({SECRETS: "secret"} if has_folder else {}) | outside
     for path, name in list(unread.items()) if unread and may_copy_out(engine, container) else ():
         with suppress(EngineError):
             if (first := _first_read(engine, container.id, container.started_at, path, name)) is not None:
-                now = _read(engine, container.id, path, name) if fresh and first else {}
+                now = _read_file_variables(engine, container.id, path, name) if fresh and first else {}
                 variables |= {**first, **{f"now/{key}": value for key, value in now.items()}}
                 del unread[path]
     missing = (name for path, name in files.items() if (path if path in outside else SECRETS) in unread)
@@ -114,8 +117,8 @@ def _health_check(config: Json) -> Sequence[str]:
     return test[1:] if test and test[0] == "CMD" else test
 
 
-def _hooks(container: Container, declared: Declared) -> list[Sequence[str]]:
-    """The commands of its hooks after their variables. Hooks may write to the container's log."""
+def _hook_commands(container: Container, declared: Declared) -> list[Sequence[str]]:
+    """Return each hook's variables and command, because hooks may write to the container's log."""
     hooks = (*declared.post_start, *declared.pre_stop)
     commands: list[Sequence[str]] = [(*hook.environment, *hook.command) for hook in hooks]
     return [*commands, ("sh", "-c", container.labels.get(PRE_UPDATE, ""))]
@@ -124,7 +127,10 @@ def _hooks(container: Container, declared: Declared) -> list[Sequence[str]]:
 def _mounted_settings(
     engine: Engine, container: Container, body: Json, secret_files: Collection[str], *, fresh: bool
 ) -> dict[str, str]:
-    """The values of the other mounted files and folders. One that cannot be read is left to the rule by shape."""
+    """Return the values in the mounted files and folders other than `secret_files`.
+
+    The secrets of a mount that cannot be read are masked only by their shape.
+    """
     sources = {
         each["Destination"]: each.get("Source", "")
         for each in body.get("Mounts") or ()
@@ -161,8 +167,11 @@ def _read_mounted(engine: Engine, mount: _Mount) -> dict[str, str]:
     return {f"{name}/{key}": value for name, each in files.items() for key, value in settings_variables(each).items()}
 
 
-def _may_have_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:
-    """Of `SECRETS`. A needless read could create the source of a bind mount just as a person moves it."""
+def _may_have_secrets_folder(container: Container, declared: Declared, paths: Iterable[str]) -> bool:
+    """Whether the container may have the folder `SECRETS`, so that reading it is worthwhile.
+
+    A needless read could create the source of a bind mount just as a person moves it.
+    """
     known = (PurePosixPath(each.removeprefix("/var")) for each in paths)
     is_named = any(each.is_relative_to(SECRETS) or each == PurePosixPath(SECRETS).parent for each in known)
     extras = bool(files_of(container)) and may_declare_extras(container)
@@ -189,16 +198,21 @@ def _first_read_here(_container_id: str, _run: Micros, source: str) -> bytes:
 
 @lru_cache(maxsize=512)
 def _first_read(engine: Engine, container_id: str, _run: Micros, path: str, name: str) -> Mapping[str, str] | None:
-    """None if it is forbidden, so that the request is not repeated in every pass."""
+    """Read the values under a path once per run of the container.
+
+    A forbidden read returns None instead of raising, so that the request is not repeated in every pass.
+    """
     try:
-        return _read(engine, container_id, path, name)
+        return _read_file_variables(engine, container_id, path, name)
     except EngineError as error:
         if error.status == 403:
             return None
         raise
 
 
-def _read(engine: Engine, container_id: str, path: str, name: str, links: int = LINKS_MAX) -> dict[str, str]:
+def _read_file_variables(
+    engine: Engine, container_id: str, path: str, name: str, links: int = LINKS_MAX
+) -> dict[str, str]:
     try:
         engine.require_sources(container_id)
         content = engine.read_start(f"/containers/{container_id}/archive", ARCHIVE_BYTES_MAX, path=path)
@@ -211,7 +225,7 @@ def _read(engine: Engine, container_id: str, path: str, name: str, links: int = 
         for member in archive:
             if member.issym() and links and "/" not in member.name:
                 target = posixpath.join(posixpath.dirname(path), member.linkname)
-                return _read(engine, container_id, target, name, links - 1)
+                return _read_file_variables(engine, container_id, target, name, links - 1)
             if member.isfile() and (file := archive.extractfile(member)):
                 found = file_variables(name, file.read())
                 variables |= {f"{path}/{member.name}/{key}": value for key, value in found.items()}

@@ -16,7 +16,10 @@ _SETTINGS_FILE = re.compile(r"(?i)\.(?:conf|config|cnf|cfg|ini|ya?ml|toml|json|e
 
 
 def settings_here(folder: str) -> dict[str, bytes]:
-    """By relative path, if the plane has the folder at the same path. Those with a settings extension come first."""
+    """Read a folder's settings files, by relative path, if the plane has the folder at the same path.
+
+    Files with a settings extension are read first.
+    """
     names = [name for name in small_files_here(folder, DEPTH_MAX, FILE_BYTES_MAX) if _may_be_settings(name)]
     names.sort(key=lambda name: not _SETTINGS_FILE.search(name))
     files: dict[str, bytes] = {}
@@ -27,7 +30,7 @@ def settings_here(folder: str) -> dict[str, bytes]:
 
 
 def settings_in_archive(start: bytes) -> dict[str, bytes]:
-    """Of the beginning of the engine's archive of a mount, which may also be a single file."""
+    """Extract the settings files from the start of the engine's archive of a mounted folder or file."""
     files: dict[str, bytes] = {}
     with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(start), mode="r:") as archive:
         for member in archive:

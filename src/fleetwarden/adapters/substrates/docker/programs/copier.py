@@ -52,7 +52,7 @@ def stage(job: Job) -> None:
     _remove_orphans(job["known"])
     if (earlier := _earlier(job)) is not None and job.get("holds_room"):  # this release takes over from that one
         _free_room(earlier)
-    surveys = _select(job, folders)
+    surveys = _select_content(job, folders)
     left_out = {each.folder.number: each.left_out for each in surveys}
     for survey in surveys:
         survey.folder.first_scope, survey.folder.scope = survey.folder.scope, survey.restored_scope()
@@ -61,14 +61,14 @@ def stage(job: Job) -> None:
         with_databases = [each.folder.number for each in surveys if each.databases]
         copy.record_scopes(folders, left_out=left_out, first_rules=first, with_databases=with_databases)
         for folder in folders:
-            _first_pass(job, folder, copy)
+            _run_first_pass(job, folder, copy)
         copy.close()
         files.flush(copy.root)
         copy.write("staged")
     report(left_out=_named(folders, left_out))
 
 
-def _first_pass(job: Job, folder: Folder, copy: Copy) -> None:
+def _run_first_pass(job: Job, folder: Folder, copy: Copy) -> None:
     restored, folder.scope = folder.scope, folder.first_scope or folder.scope
     first = Pass(folder, copy, _earlier(job))
     first.trust_signatures()
@@ -84,12 +84,12 @@ def _apply_scopes(stored: Copy, folders: Sequence[Folder]) -> None:
         folder.first_scope = Scope(first[folder.number]) if folder.number in first else None
 
 
-def _select(job: Job, folders: Sequence[Folder]) -> list[Survey]:
+def _select_content(job: Job, folders: Sequence[Folder]) -> list[Survey]:
     """Narrow the folders' scopes to what is copied. Raises Failure if that does not fit on the disk."""
     declared, store = job["declared"], os.stat(STORE)
     surveys = [Survey(folder, given, store) for folder, given in zip(folders, job["folders"], strict=True)]
     for survey in surveys:
-        _survey(survey, declared=declared)
+        _survey_folder(survey, declared=declared)
     size_kb = sum(survey.size_kb for survey in surveys)
     if declared and size_kb > job["max_kb"]:
         raise Failure(f"it has {size_kb // 1024} MB, which is over max_mb ({job['max_kb'] // 1024})")
@@ -110,7 +110,7 @@ def _select(job: Job, folders: Sequence[Folder]) -> list[Survey]:
     return surveys
 
 
-def _survey(survey: Survey, *, declared: bool) -> None:
+def _survey_folder(survey: Survey, *, declared: bool) -> None:
     folder = survey.folder
     is_data = os.path.isdir(folder.real) or (os.path.isfile(folder.real) and not declared)
     if declared and not is_data:
@@ -189,7 +189,7 @@ def _named(folders: Sequence[Folder], left_out: Mapping[str, Mapping[str, str]])
 
 @contextmanager
 def _removed_on_failure(copy: Copy) -> Iterator[None]:
-    """A partial copy would only take up the room that the next attempt needs."""
+    """Delete the copy if the block fails, because a partial copy takes up room that a retry needs."""
     try:
         yield
     except Exception:
@@ -214,7 +214,7 @@ def copy(job: Job) -> None:
             else:  # this pass was interrupted, so its manifest cannot be relied on
                 target.clear(but="scope.json")
                 for folder in (each for each in folders if each.first_scope is not None):
-                    _first_pass(job, folder, target)
+                    _run_first_pass(job, folder, target)
             for folder in folders:
                 left_out[folder.number] |= _leave_out_open_databases(folder)
             at_ns, names = time.time_ns(), {each.number: uncopied.names_on_ways(each) for each in folders}
@@ -230,7 +230,7 @@ def copy(job: Job) -> None:
 
 
 def _spare_others_files(folder: Folder, disturbed: Sequence[str]) -> dict[str, str]:
-    """Leave to another program the files that it has written while the service was stopped."""
+    """Exclude the files that another program has written while the service was stopped."""
     paths = [path for path in disturbed if os.path.isfile(joined(folder.real, path))][:LEFT_OUT_MAX]
     folder.scope = Scope(folder.scope.rules | dict.fromkeys(paths, False))
     return dict.fromkeys(paths, selection.WRITTEN_BY_OTHER)
@@ -359,13 +359,18 @@ def check_restore(job: Job) -> None:
         aside_kb = sum(kb for folder in folders for _, kb in differences(folder, source))
         for folder in (each for each in folders if os.path.lexists(each.real) and not each.scope.is_empty):
             with entry_at(source.path(folder.number)) as stored:
-                _prove_fit(folder, [status for _, _, status in walk(stored, folder.scope) if status.st_blocks])
+                _require_restore_fits(
+                    folder, [status for _, _, status in walk(stored, folder.scope) if status.st_blocks]
+                )
     if (free := free_kb(STORE)) < aside_kb:
         raise Failure(f"it needs {aside_kb // 1024 + 1} MB to set the newer files aside, and {free // 1024} are free")
 
 
 def _prove_same_major(folder: Folder, source: Copy) -> None:
-    """A restore leaves the database server at its version, and PostgreSQL reads the files of only one major version."""
+    """Raise Failure if the snapshot is of another major version of PostgreSQL than the live data.
+
+    A restore leaves the database server at its version, and PostgreSQL reads the files of only one major version.
+    """
     stored, live = _postgresql_major(source.path(folder.number)), _postgresql_major(folder.real)
     if stored and live and stored != live:
         raise Failure(
@@ -385,7 +390,7 @@ def _postgresql_major(root: str) -> int:
     return max(majors)
 
 
-def _prove_fit(folder: Folder, stored: Sequence[os.stat_result]) -> None:
+def _require_restore_fits(folder: Folder, stored: Sequence[os.stat_result]) -> None:
     owners = set(itertools.islice(set(map(files.access, stored)), selection.OWNERS_MAX))
     for point in filter(lambda point: not point or folder.scope.includes(point), folder.mount_points()):
         if cause := selection.unrestorable(folder, point, {os.stat(folder.real).st_dev: owners}):

@@ -181,11 +181,11 @@ class Copy:
                 entry_at(self.path(folder.number)) as root,
                 entry_at(folder.real) if has_live else nullcontext() as live,
             ):
-                if name := self._damage_of(folder.number, root, live):
+                if name := self._first_damaged_path(folder.number, root, live):
                     return folder.name(name.partition("/")[2])
         return ""
 
-    def _damage_of(self, path: str, entry: files.Entry, live: files.Entry | None) -> str:
+    def _first_damaged_path(self, path: str, entry: files.Entry, live: files.Entry | None) -> str:
         row, status = self.row(path), entry.status()
         if row is None or status is None or row.metadata != files.metadata(entry, status):
             return path
@@ -196,7 +196,9 @@ class Copy:
         with entry.opened() as folder, opened_if_folder(live) as present:
             names = os.listdir(folder)
             for name in sorted(set(names) - self.unchanged(path, present)):
-                if damaged := self._damage_of(joined(path, name), files.Entry(folder, name), within(present, name)):
+                if damaged := self._first_damaged_path(
+                    joined(path, name), files.Entry(folder, name), within(present, name)
+                ):
                     return damaged
         return _first_missing(path, self.signatures(path), names)
 

@@ -67,7 +67,10 @@ class Pass:
                 self._visit(live, target, earlier if has_earlier else None, "", row and row.signature)
 
     def _visit(self, live: Entry, target: Entry, earlier: Entry | None, path: str, known: str | None) -> None:
-        """`known` is the entry's signature in the manifest, or None if the copy lacks the entry."""
+        """Bring the copy of one entry up to date, including everything below it.
+
+        `known` is the entry's signature in the manifest, or None if the copy lacks the entry.
+        """
         self._folder.check_depth(path)
         try:
             status = live.status()
@@ -110,10 +113,10 @@ class Pass:
                     self._drop(Entry(folder, name), joined(path, name))
         if known != files.signature(status):
             files.apply_metadata(live, status, target)
-            self._record(live, status, target, path, 0, kb=4)
+            self._record_in_manifest(live, status, target, path, 0, kb=4)
 
     def _share_unchanged(self, names: list[str], live: int, earlier: int, target: int, parent: str) -> list[str]:
-        """Link the files of one folder that are as a trusted earlier copy has them, and return the other names."""
+        """Hard-link a folder's files that are unchanged since a trusted earlier copy. Return the other names."""
         if self._trusted_copy is None:
             return names
         rows, shared = self._trusted_copy.rows(parent), set()
@@ -148,20 +151,29 @@ class Pass:
         present, kb = None if row is None else target.status(), status.st_blocks // 2
         if row is not None and present is not None and kind(status) == kind(present) == stat.S_IFREG:
             if present.st_nlink == 1:
-                self._record(live, status, target, path, row.checksum + files.patch(live, status, target), kb=kb)
+                self._record_in_manifest(
+                    live, status, target, path, row.checksum + files.patch(live, status, target), kb=kb
+                )
                 return
             if self._can_stand_for(live, status, target):
-                self._record(live, status, target, path, row.checksum, kb=row.kb)
+                self._record_in_manifest(live, status, target, path, row.checksum, kb=row.kb)
                 return
         if row is not None:
             self._drop(target, path)
-        if earlier is not None and stat.S_ISREG(status.st_mode) and self._shared(live, status, target, earlier):
-            self._record(live, status, target, path, files.checksum(target), kb=0)
+        if (
+            earlier is not None
+            and stat.S_ISREG(status.st_mode)
+            and self._try_link_to_earlier(live, status, target, earlier)
+        ):
+            self._record_in_manifest(live, status, target, path, files.checksum(target), kb=0)
         else:
-            self._record(live, status, target, path, files.create(live, status, target), kb=kb)
+            self._record_in_manifest(live, status, target, path, files.create(live, status, target), kb=kb)
 
-    def _shared(self, live: Entry, status: os.stat_result, target: Entry, earlier: Entry) -> bool:
-        """Link to an earlier copy's file. Its bytes are compared, so damage there does not spread."""
+    def _try_link_to_earlier(self, live: Entry, status: os.stat_result, target: Entry, earlier: Entry) -> bool:
+        """Hard-link to an earlier copy's file if that is identical, and return whether this succeeded.
+
+        The bytes are compared, so damage in the earlier copy does not spread.
+        """
         with suppress(OSError):  # the earlier copy is in another volume, or is being removed
             if self._can_stand_for(live, status, earlier):
                 target.link_to(earlier)
@@ -180,7 +192,9 @@ class Pass:
         self._claimed.add(present.st_ino)
         return True
 
-    def _record(self, live: Entry, status: os.stat_result, target: Entry, path: str, checksum: int, *, kb: int) -> None:
+    def _record_in_manifest(
+        self, live: Entry, status: os.stat_result, target: Entry, path: str, checksum: int, *, kb: int
+    ) -> None:
         after = live.status()
         if after is None or self._began_ns < after.st_ctime_ns <= time.time_ns():
             self.disturbed.append(path)

@@ -86,7 +86,7 @@ def signature(status: os.stat_result) -> str:
 
 
 def is_unchanged(folder: int, name: str, known: str | None) -> bool:
-    """The short path for most entries: whether this is a file with one name whose signature still holds."""
+    """Whether the entry is a file with one link and the known signature: the fast path for most entries."""
     if not known:
         return False
     try:
@@ -124,9 +124,10 @@ def apply_metadata(source: Entry, status: os.stat_result, target: Entry) -> None
 
 
 def _set_metadata(target: Entry, wanted: Access, attributes: Mapping[str, bytes], times_ns: tuple[int, int]) -> None:
-    """Change only what is wrong: a share may refuse `chown` or `chmod`, or drop a file's ACL at a `chmod`.
+    """Set an entry's owner, extended attributes, mode and times.
 
-    The order matters. A change of owner clears the set-id bits and capabilities, and an ACL changes the mode.
+    Only what is wrong is changed: a share may refuse `chown` or `chmod`, or drop a file's ACL at a `chmod`. The order
+    matters: a change of owner clears the set-id bits and capabilities, and an ACL changes the mode.
     """
     present = os.lstat(target.name, dir_fd=target.folder)
     if (present.st_uid, present.st_gid) != (wanted.user, wanted.group):
@@ -248,13 +249,13 @@ def create(source: Entry, status: os.stat_result, target: Entry) -> int:
         make(target, status.st_mode, status.st_rdev)
     if stat.S_ISREG(status.st_mode):
         with source.opened() as reading, target.opened(os.O_RDWR) as writing:
-            total = _checksum(writing) if _cloned(reading, writing, status) else _fill(reading, writing, status)
+            total = _checksum(writing) if _try_reflink(reading, writing, status) else _fill(reading, writing, status)
     apply_metadata(source, status, target)
     return total
 
 
-def _cloned(reading: int, writing: int, status: os.stat_result) -> bool:
-    """Share the file's blocks, where the file system has reflinks."""
+def _try_reflink(reading: int, writing: int, status: os.stat_result) -> bool:
+    """Clone a large file's blocks if the file system has reflinks, and return whether this succeeded."""
     if status.st_size > CHUNK:
         with suppress(OSError):
             fcntl.ioctl(writing, _FICLONE, reading)

@@ -16,7 +16,10 @@ _ROW_HEADER, _XMAX_INVALID = struct.Struct("=4xI12xH2x"), 0x0800
 
 
 def databases_in_use(folder: str) -> int:
-    """Leave out templates, and a database `postgres` that has only extensions or rewritten catalogues."""
+    """Count the databases with user tables in a PostgreSQL data folder.
+
+    Templates do not count, nor does a database `postgres` that has only extensions or rewritten catalogues.
+    """
     with open(f"{folder}/PG_VERSION") as file:
         major = int(file.read().partition(".")[0])
     shared = b"".join(_contents(f"{folder}/global"))
@@ -37,7 +40,10 @@ def _contents(folder: str) -> Iterator[bytes]:
 
 
 def _is_template(shared: bytes, oid: int, major: int) -> bool:
-    """A row of pg_database has the OID, name, owner and encoding, the locale or its provider, and `datistemplate`."""
+    """Whether pg_database marks the database with this OID as a template.
+
+    A row has the OID, name, owner and encoding, the locale or its provider, and `datistemplate`.
+    """
     locale = rb"[cib]" if major >= 15 else rb"[ -~][ -~\0]{%d}" % (2 * _NAME_BYTES - 1)
     name = rb"[ -~][ -~\0]{%d}\0" % (_NAME_BYTES - 2)
     return (
@@ -46,7 +52,10 @@ def _is_template(shared: bytes, oid: int, major: int) -> bool:
 
 
 def _has_no_own_tables(folder: str) -> bool:
-    """In pg_depend, each table depends on its schema, and an extension's table on that extension too."""
+    """Whether all of a database's user tables, if it has any, belong to extensions.
+
+    In pg_depend, each table depends on its schema, and an extension's table on that extension too.
+    """
     tables, of_extensions = set[int](), set[int]()
     for content in _contents(folder):
         tables |= _dependants(content, _PG_NAMESPACE, b"n")
@@ -66,6 +75,9 @@ def _dependants(content: bytes, on_class: int, kind: bytes) -> set[int]:
 
 
 def _is_deleted(content: bytes, row_at: int) -> bool:
-    """The header before a row has the transaction that has deleted it, and a flag if that one was aborted."""
+    """Whether the row at this offset has been deleted.
+
+    The header before a row has the transaction that deleted it, and a flag if that transaction was aborted.
+    """
     deleted_by, flags = _ROW_HEADER.unpack_from(content, row_at - _ROW_HEADER.size)
     return bool(deleted_by) and not flags & _XMAX_INVALID

@@ -169,7 +169,7 @@ def _contacts() -> list[str]:
 
 
 def _count_databases(folder: str) -> int:
-    """Count those in the working directory of PostgreSQL or MySQL. Any other folder has none."""
+    """Count the databases in the working directory of PostgreSQL or MySQL. Any other folder gives 0."""
     with suppress(FileNotFoundError, ProcessLookupError):
         if os.path.exists(f"{folder}/PG_VERSION"):
             return databases_in_use(folder)
@@ -194,7 +194,7 @@ def writes(job: Job) -> None:
 
 
 def _written_bytes() -> dict[str, int]:
-    """Return them by process. A parent's count includes those of its children that have ended."""
+    """Return the bytes that each process has written, including those of its children that have ended."""
     counts = {}
     for process in filter(str.isdecimal, os.listdir("/proc")):
         with suppress(OSError), open(f"/proc/{process}/io") as lines:

@@ -22,16 +22,16 @@ def listing(job: Job) -> None:
     if _is_folder(entry):
         with entry.opened() as folder:
             names = sorted(os.listdir(folder))
-            report(total=len(names), entries=[_described(Entry(folder, name)) for name in names[: job["limit"]]])
+            report(total=len(names), entries=[_describe_entry(Entry(folder, name)) for name in names[: job["limit"]]])
     elif entry.status() is not None:
-        report(total=1, entries=[_described(entry) | {"name": ""}])
+        report(total=1, entries=[_describe_entry(entry) | {"name": ""}])
 
 
 def _is_folder(entry: Entry) -> bool:
     return (status := entry.status()) is not None and stat.S_ISDIR(status.st_mode)
 
 
-def _described(entry: Entry) -> dict[str, object]:
+def _describe_entry(entry: Entry) -> dict[str, object]:
     status = os.lstat(entry.name, dir_fd=entry.folder)
     return {
         "name": os.fsencode(entry.name).decode(errors="replace"),

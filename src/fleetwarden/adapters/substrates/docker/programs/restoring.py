@@ -27,7 +27,10 @@ def _names(folder: Folder, path: str, *descriptors: int | None) -> list[str]:
 
 
 def _names_to_compare(folder: Folder, snapshot: Copy, path: str, live: int | None, stored: int | None) -> list[str]:
-    """Leave out the files that have not changed since the snapshot, so that each costs only one system call."""
+    """Return the names in a folder that may differ from the snapshot.
+
+    Unchanged files are left out, so that each costs only one system call.
+    """
     unchanged = snapshot.unchanged(joined(folder.number, path), live)
     return [name for name in _names(folder, path, live, stored) if name not in unchanged]
 
@@ -90,11 +93,11 @@ class Restore:
             entry_at(self._snapshot.path(folder.number)) as stored,
             entry_at(self._aside.path(folder.number)) as aside,
         ):
-            self._visit(live, stored, aside, "")
+            self._restore_entry(live, stored, aside, "")
         for path in folder.mount_points():
             files.flush(joined(folder.real, path))
 
-    def _visit(self, live: Entry, stored: Entry | None, aside: Entry | None, path: str) -> None:
+    def _restore_entry(self, live: Entry, stored: Entry | None, aside: Entry | None, path: str) -> None:
         now, then = live.status(), stored and stored.status()
         try:
             if stored is None or then is None:
@@ -115,7 +118,7 @@ class Restore:
             names = _names_to_compare(self._folder, self._snapshot, path, folder, source)
             wanted = set(os.listdir(source))
             for name in sorted(names, key=wanted.__contains__):  # removals first, to make room
-                self._visit(Entry(folder, name), Entry(source, name), within(kept, name), joined(path, name))
+                self._restore_entry(Entry(folder, name), Entry(source, name), within(kept, name), joined(path, name))
         if files.metadata(live, os.lstat(live.path)) != files.metadata(stored, then):
             files.apply_metadata(stored, then, live)
 

@@ -58,7 +58,7 @@ class Survey:
         return kind in _OF_KERNEL or (kind in _IN_MEMORY and self._is_volatile)
 
     def run(self) -> None:
-        """Raises OSError if the folder cannot be read."""
+        """Walk the folder, and note its sizes, owners, links and databases. Raises OSError if that fails."""
         self._top = self._wrapped_folder()
         if self.folder.is_database:
             self.databases[""] = 0
@@ -133,6 +133,8 @@ class Survey:
         return self.sizes.total() + self.databases.total()
 
     def leave_out(self, path: str, reason: str, *, databases_too: bool = False) -> None:
+        """Exclude a path from the snapshot and note the reason. Its databases stay unless `databases_too`."""
+
         def is_within(each: str) -> bool:
             return not path or each == path or each.startswith(f"{path}/")
 
@@ -152,7 +154,7 @@ class Survey:
     def prove_restorable(self, *, declared: bool) -> None:
         """Leave out each file system to which a restore could not write, or fail if it has to be copied.
 
-        One that is bulk, or has no database, is still listed. Any other has no protection.
+        A file system that is bulk, or has no database, is still listed. Any other has no protection.
         """
         for point in self.folder.mount_points():
             below = [each for each in self.databases if not point or f"{each}/".startswith(f"{point}/")]

@@ -60,18 +60,21 @@ class KeptImages:
         self._state.record_kept_tags(selector, list(dict.fromkeys([*wanted, *before])))
         try:
             for tag, image in wanted.items():
-                self._tag(image, tag)
+                self._tag_image(image, tag)
             self._confirmed[selector] = epoch
         except EngineError as error:
-            self._failed(service, error)
+            self._handle_tag_failure(service, error)
 
     def removals(self, service: Service) -> Iterator[ImageChange]:
-        """The workload's tags that no rollback needs. The engine deletes an unused image with its last tag."""
+        """Yield a removal for each of the workload's tags that no rollback needs.
+
+        The engine deletes an unused image with its last tag.
+        """
         selector = spec_of(service).selector
         wanted, _ = self._checked.get(selector, ((), 0.0))
         for tag in [each for each in self._state.kept_tags(selector) if each not in wanted] if wanted else ():
             names = [f"{repository}:{tag}" for repository in (REPOSITORY, FORMER_REPOSITORY)]
-            if wanted[0].startswith(f"{tag}-") and (listed := self._first_listing) is not None:
+            if wanted[0].startswith(f"{tag}-") and (listed := self._initial_tags) is not None:
                 names = [each for each in names if each in listed]
             if name := next((each for each in names if self._engine.find(f"/images/{each}/json") is not None), ""):
                 yield ImageChange(f"remove the tag {name}", partial(self._untag, selector, tag, name), removes=True)
@@ -79,8 +82,11 @@ class KeptImages:
                 self._state.forget_kept_tag(selector, tag)
 
     @cached_property
-    def _first_listing(self) -> frozenset[str] | None:
-        """All tags, including those without a record. It spares two slow lookups for each workload."""
+    def _initial_tags(self) -> frozenset[str] | None:
+        """All image tags on the engine, including those without a record, or None if they cannot be listed.
+
+        This one listing saves two slow lookups for each workload.
+        """
         try:
             return frozenset(tag for each in self._engine.get("/images/json") for tag in each.get("RepoTags") or ())
         except EngineError:  # a proxy may deny it
@@ -91,7 +97,7 @@ class KeptImages:
         tagged_at = _tagged_at(image)
         return tagged_at[:4] != "0001" and tagged_at != self._state.own_tag_time(image["Id"])
 
-    def _tag(self, image: str, tag: str) -> None:
+    def _tag_image(self, image: str, tag: str) -> None:
         body = self._engine.find(f"/images/{image}/json")
         if body is None or f"{REPOSITORY}:{tag}" in (body.get("RepoTags") or ()):
             return
@@ -103,7 +109,7 @@ class KeptImages:
         self._engine.write("DELETE", f"/images/{name}", None, {}, REMOVE_S)
         self._state.forget_kept_tag(selector, tag)
 
-    def _failed(self, service: Service, error: EngineError) -> None:
+    def _handle_tag_failure(self, service: Service, error: EngineError) -> None:
         if error.status is None:
             self._unresponsive_until = self._clock.monotonic() + BACKOFF_S
             self._checked[spec_of(service).selector] = (), 0.0

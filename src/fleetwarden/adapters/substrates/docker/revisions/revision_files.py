@@ -30,7 +30,10 @@ class _File(msgspec.Struct):
 
 
 class RevisionFiles:
-    """Those of one endpoint, beside its `state_file`. Without that, nothing is stored. No method raises."""
+    """The revision files of one endpoint, stored beside its `state_file`.
+
+    Without a state file, nothing is stored. No method raises.
+    """
 
     def __init__(self, state_file: Path | None, clock: Clock) -> None:
         self._state_file, self._clock = state_file, clock
@@ -40,7 +43,7 @@ class RevisionFiles:
     def read[T](self, selector: str, kind: type[T]) -> list[T]:
         """The readable files of a workload, the last one written first."""
         found = []
-        for path in _latest_first(self._folder(selector)) if self._state_file else ():
+        for path in _files_newest_first(self._folder(selector)) if self._state_file else ():
             try:
                 file = msgspec.json.decode(path.read_bytes(), type=_File)
                 if digest(bytes(file.content)) == file.checksum:
@@ -65,14 +68,17 @@ class RevisionFiles:
         return False
 
     def write(self, selector: str, revision: Revision, content: object, kept: Collection[Revision]) -> bool:
-        """Returns whether it was stored. Beyond the limit, the oldest files of other than `kept` revisions go."""
+        """Write a revision's file, and return False if that fails.
+
+        Beyond the limit, the oldest files are deleted, those of `kept` revisions last.
+        """
         if self._state_file is None:
             return True
         body, path = msgspec.json.encode(content), self._path(selector, revision)
         try:
-            _replace(path, msgspec.json.encode(_File(digest(body), msgspec.Raw(body))))
+            _write_private_file(path, msgspec.json.encode(_File(digest(body), msgspec.Raw(body))))
             needed = {self._path(selector, each) for each in (revision, *kept)}
-            files = sorted(_latest_first(path.parent), key=lambda each: each not in needed)
+            files = sorted(_files_newest_first(path.parent), key=lambda each: each not in needed)
             for surplus in (*files[REVISIONS_MAX:], *path.parent.glob("*.new")):
                 surplus.unlink(missing_ok=True)
         except OSError as error:
@@ -109,7 +115,7 @@ def remove_expired(state_dir: Path, now: Micros) -> None:
                 shutil.rmtree(folder)
 
 
-def _latest_first(folder: Path) -> list[Path]:
+def _files_newest_first(folder: Path) -> list[Path]:
     written = {}
     with suppress(OSError):
         for path in folder.glob("*.json"):
@@ -118,8 +124,8 @@ def _latest_first(folder: Path) -> list[Path]:
     return sorted(written, key=written.__getitem__, reverse=True)
 
 
-def _replace(path: Path, body: bytes) -> None:
-    """Atomically, with mode 0600."""
+def _write_private_file(path: Path, body: bytes) -> None:
+    """Write a file atomically with mode 0600, creating its folders if necessary."""
     for folder in reversed(path.parents[:3]):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with atomic_write(path, concurrent=True) as file:

@@ -21,7 +21,10 @@ from fleetwarden.domain.errors import Refused
 
 @dataclass(slots=True)
 class Served:
-    """`files` is an archive of the secrets and configs that Compose had copied in, or None if they are unknown."""
+    """The configuration of a revision that has served.
+
+    `files` is an archive of the secrets and configs that Compose had copied in, or None if they are unknown.
+    """
 
     containers: dict[str, Container] = field(default_factory=dict)  # by the name of the replica
     files: bytes | None = None
@@ -51,21 +54,27 @@ class ServedRevisions:
         self._pool = ThreadPoolExecutor(1, "docker-served")
 
     def get(self, selector: str, revision: Revision) -> Served | None:
-        """The latest that matches, if the definition is a prefix. None without a definition."""
-        known = self._of(selector) if revision.definition else {}
+        """Return the record of a revision, or None if it is unknown or has no definition.
+
+        If the definition is a prefix, the latest matching revision is returned.
+        """
+        known = self._records_of(selector) if revision.definition else {}
         return known.get(revision) or next((known[each] for each in known if each.matches(revision)), None)
 
     def revisions(self, selector: str) -> list[Revision]:
-        return list(self._of(selector))
+        return list(self._records_of(selector))
 
     def record(
         self, selector: str, serving: Mapping[str, Container], kept: Collection[Revision], *, store: bool
     ) -> None:
-        """`serving` has the containers by replica. Only `kept` revisions are added. `store`: also to their files."""
+        """Record the configuration of the serving containers, which are given by replica name.
+
+        Only `kept` revisions are added. With `store`, the records are also written to their files.
+        """
         with self._lock:
             for revision in dict.fromkeys(each.revision for each in serving.values()):
                 own = {name: each for name, each in serving.items() if each.revision == revision}
-                if (served := self._of(selector).get(revision)) is None:
+                if (served := self._records_of(selector).get(revision)) is None:
                     if revision not in kept:
                         continue
                     served = self._add(selector, revision, Served(dict(own)), kept)
@@ -79,14 +88,14 @@ class ServedRevisions:
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
-    def _of(self, selector: str) -> dict[Revision, Served]:
+    def _records_of(self, selector: str) -> dict[Revision, Served]:
         with self._lock:
             if selector not in self._known:
                 stored = self._files.read(selector, _Stored)
-                self._known[selector] = {each.revision: self._loaded(each) for each in stored}
+                self._known[selector] = {each.revision: self._from_stored(each) for each in stored}
             return self._known[selector]
 
-    def _loaded(self, stored: _Stored) -> Served:
+    def _from_stored(self, stored: _Stored) -> Served:
         containers = {
             name: Container.removed(bytes(body), stored.image_id) for name, body in stored.inspections.items()
         }
@@ -96,7 +105,7 @@ class ServedRevisions:
         return served
 
     def _add(self, selector: str, revision: Revision, served: Served, kept: Collection[Revision]) -> Served:
-        known = {revision: served, **self._of(selector)}
+        known = {revision: served, **self._records_of(selector)}
         remaining = sorted(known, key=lambda each: each not in kept)[:REVISIONS_MAX]
         self._known[selector] = {each: known[each] for each in known if each in remaining}
         return served

@@ -34,14 +34,17 @@ class ServedTemplates:
         self._saved: dict[str, ServedTemplate] = {}
 
     def of(self, selector: str) -> Sequence[ServedTemplate]:
-        """The latest first."""
+        """Return the templates that the service has run, the latest first."""
         with self._lock:
             if selector not in self._known:
                 self._known[selector] = self._files.read(selector, ServedTemplate)
             return self._known[selector]
 
     def record(self, selector: str, served: ServedTemplate, kept: Collection[Revision], *, store: bool) -> None:
-        """Beyond the limit, the oldest of other than `kept` revisions go. `store`: also write its file."""
+        """Record a template that the service has run, and with `store` also write its file.
+
+        Beyond the limit, the oldest templates are dropped, those of `kept` revisions last.
+        """
         with self._lock:
             known = [served, *(each for each in self.of(selector) if each.revision != served.revision)]
             self._known[selector] = sorted(known, key=lambda each: each.revision not in kept)[:REVISIONS_MAX]

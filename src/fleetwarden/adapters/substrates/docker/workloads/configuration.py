@@ -20,7 +20,10 @@ _ORDERED = ("Cmd", "Entrypoint", "Shell", "Dns", "DnsSearch")
 
 
 def definition(image_id: str, settings: Mapping[str, str] | None = None) -> str:
-    """Without `settings` it is a prefix that matches every configuration of the image; see `Revision.matches`."""
+    """Build a revision's definition from its image id and the digests of its settings.
+
+    Without `settings`, the result is a prefix that matches every configuration of the image; see `Revision.matches`.
+    """
     return image_id[:_IMAGE_LENGTH] + ("" if settings is None else f"+{digest(settings)[-12:]}")
 
 
@@ -41,8 +44,8 @@ def setting_digests(body: Mapping[str, Any]) -> dict[str, str]:
         settings.pop("Hostname", None)
     settings |= {
         "NetworkMode": settings["NetworkMode"] == "container",
-        "Networks": _networks(body, json.loads(found.get(labels.NETWORKS, "{}"))),
-        "Mounts": _mounts(body),
+        "Networks": _comparable_networks(body, json.loads(found.get(labels.NETWORKS, "{}"))),
+        "Mounts": _comparable_mounts(body),
         "Labels": [item for item in found.items() if not item[0].startswith((labels.COMPOSE, "fleetwarden."))],
         "ComposeFile": labels.config_hash(found),  # covers hooks, and the secrets and configs that are copied in
         "Links": [(link.partition(":")[0], link.rpartition("/")[2]) for link in host.get("Links") or ()],
@@ -52,23 +55,26 @@ def setting_digests(body: Mapping[str, Any]) -> dict[str, str]:
     }
     return {
         name: digest(value if name in _ORDERED or not isinstance(value, list) else sorted(value, key=repr))[-12:]
-        for name, value in _pruned(settings).items()
+        for name, value in _without_empty(settings).items()
     }
 
 
-def _networks(body: Mapping[str, Any], pending: dict[str, Any]) -> list[object]:
-    """A clone is connected to its `pending` networks just before its first start, and may get its aliases later."""
+def _comparable_networks(body: Mapping[str, Any], pending: dict[str, Any]) -> list[object]:
+    """Return a container's networks in a form that is the same for its clones.
+
+    A clone is connected to its `pending` networks just before its first start, and may get its aliases later.
+    """
     own = {body["Id"][:12], labels.replica_name(body["Name"]), body["Name"].removeprefix("/")}
     attached = (pending if body["State"]["Status"] == "created" else {}) | (body["NetworkSettings"]["Networks"] or {})
     attached |= json.loads((body["Config"].get("Labels") or {}).get(labels.ALIASES, "{}"))
     return [
-        [name, sorted(set(network.get("Aliases") or ()) - own), _pruned(network.get("IPAMConfig") or {})]
+        [name, sorted(set(network.get("Aliases") or ()) - own), _without_empty(network.get("IPAMConfig") or {})]
         for name, network in attached.items()
     ]
 
 
-def _mounts(body: Mapping[str, Any]) -> list[object]:
-    """As the engine has resolved them, because a clone names the same mounts in another way."""
+def _comparable_mounts(body: Mapping[str, Any]) -> list[object]:
+    """Return a container's mounts as the engine has resolved them, since a clone names them differently."""
     options = {
         mount["Target"].rstrip("/"): {name: value for name, value in mount.items() if name.endswith("Options")}
         for mount in body["HostConfig"].get("Mounts") or ()
@@ -78,16 +84,16 @@ def _mounts(body: Mapping[str, Any]) -> list[object]:
             mount["Destination"],
             ANONYMOUS_VOLUME.sub("", mount.get("Name") or mount["Source"]),
             mount["RW"],
-            _pruned(options.get(mount["Destination"], {})),
+            _without_empty(options.get(mount["Destination"], {})),
         ]
         for mount in body.get("Mounts") or ()
     ]
 
 
-def _pruned(value: Any) -> Any:
-    """Engines and clients write an absent setting as null, zero or an empty collection."""
+def _without_empty(value: Any) -> Any:
+    """Drop empty values, because engines and clients write an absent setting as null, zero or empty."""
     if isinstance(value, dict):
-        return {name: kept for name, each in value.items() if (kept := _pruned(each))}
+        return {name: kept for name, each in value.items() if (kept := _without_empty(each))}
     if isinstance(value, list | tuple):
-        return [_pruned(each) for each in value] if any(value) else []
+        return [_without_empty(each) for each in value] if any(value) else []
     return value

@@ -154,7 +154,7 @@ class Container(Record):
                 if (mode := body["HostConfig"].get(f"{name.title()}Mode", "")).startswith("container:")
             },
             auto_remove=body["HostConfig"]["AutoRemove"],
-            exclusive=_exclusive(body),
+            exclusive=_exclusive_resource(body),
             inspection=msgspec.json.encode({part: body.get(part) for part in CLONED}),
             address=_address(body),
             disconnected=_is_disconnected(body),
@@ -170,7 +170,7 @@ class Container(Record):
 
     @classmethod
     def removed(cls, inspection: bytes, image_id: str) -> Self:
-        """One that may no longer exist, from its `inspection` field."""
+        """Rebuild a container that may no longer exist from its stored `inspection` field."""
         never = "0001-01-01T00:00:00Z"
         state = {"Status": "removing", "ExitCode": 0, "OOMKilled": False, "StartedAt": never, "FinishedAt": never}
         return cls.from_inspection(json.loads(inspection) | {"Image": image_id, "State": state, "RestartCount": 0})
@@ -181,13 +181,13 @@ class Container(Record):
 
     @property
     def release_timeout_s(self) -> int:
-        """Its stop timeout in a deploy or rollback."""
+        """The container's stop timeout in a deploy or rollback."""
         saves = self.has_volume and self.default_timeout and 0 < self.stop_timeout_s < SAVE_TIMEOUT_S
         return SAVE_TIMEOUT_S if saves else self.stop_timeout_s
 
     @property
     def scale_down_timeout_s(self) -> int:
-        """Its stop timeout in a scale-down."""
+        """The container's stop timeout in a scale-down."""
         is_default = self.default_timeout and self.stop_timeout_s == STOP_TIMEOUT_S
         return int(FINISH_S) if is_default else self.stop_timeout_s
 
@@ -240,7 +240,7 @@ class Container(Record):
 
     @property
     def run_length(self) -> Micros:
-        """Of its last run, once that has ended."""
+        """The length of the container's last run. Valid only once that run has ended."""
         return self.finished_at - self.started_at
 
     @property
@@ -277,7 +277,10 @@ class Container(Record):
         return (self.state, self.health) == ("running", "unhealthy") and 0 < (self.probed or (0, 0))[1] < at
 
     def failed_probe_line(self, secrets: Callable[[], Mapping[str, str] | None]) -> str:
-        """The last line of its health check's output, redacted, if it runs and is unhealthy. Otherwise ""."""
+        """Return the redacted last line of the health check's output if the container runs and is unhealthy.
+
+        Otherwise return "".
+        """
         lines = self.probe_output.strip().splitlines() if (self.state, self.health) == ("running", "unhealthy") else []
         if not lines:
             return ""
@@ -323,7 +326,7 @@ class Container(Record):
         return InstanceStatus.UNKNOWN, f"{self.exit_description}; not known to be a crash"
 
     def inactive(self, cause: ExitCause, *, job: bool, declared: bool) -> Inactive | None:
-        """Why its status is unknown. None if it is in transition or out of reach."""
+        """Return the reason why the container's status is unknown, or None if in transition or unreachable."""
         if self.is_reset_job:
             return Inactive.COMPLETED
         if declared and self.state == "created":
@@ -335,7 +338,7 @@ class Container(Record):
         return Inactive.UNEXPLAINED_EXIT if cause is ExitCause.UNKNOWN else Inactive.STOPPED
 
     def on_request_only(self, cause: ExitCause, *, job: bool) -> str:
-        """Why only a person may run it again, or ""."""
+        """Return the reason why only a person may run the container again, or ""."""
         if job:
             return "it is a job"
         if self.fails_unproven_check:
@@ -363,13 +366,19 @@ def deployed_as(found: Mapping[str, str], image: str) -> str:
 
 
 def _version(body: Mapping[str, Any]) -> str:
-    """Podman shows any name of the image, not the one in the request."""
+    """Return the image reference that the container was deployed with.
+
+    Podman shows any name of the image, not the one in the request.
+    """
     named = str(body["Config"]["Image"])
     return deployed_as(body["Config"].get("Labels") or {}, body["Image"] if is_podman(body) else named) or named
 
 
 def _stop_timeouts(config: Mapping[str, Any]) -> tuple[int, int]:
-    """For any stop, and for the restart of an unhealthy container. Autoheal's label shortens only the latter."""
+    """Return the timeouts for any stop, and for the restart of an unhealthy container.
+
+    Autoheal's label shortens only the latter.
+    """
     own = STOP_TIMEOUT_S if config.get("StopTimeout") is None else config["StopTimeout"]
     labelled = labels.repair_timeout_s(config.get("Labels") or {})
     repair = own if labelled is None else labelled
@@ -381,21 +390,30 @@ def environment_of(config: Mapping[str, Any]) -> dict[str, str]:
 
 
 def is_data_mount(mount: Mapping[str, Any]) -> bool:
-    """Of a container or a Swarm task. The engine does not say whether a path is a socket."""
+    """Whether a mount of a container or Swarm task may contain data.
+
+    The paths decide, because the engine does not say whether a path is a socket.
+    """
     return mount.get("Type") not in ("tmpfs", "npipe") and not any(
         _NO_DATA.search(mount.get(end, "")) for end in ("Source", "Destination", "Target")
     )
 
 
 def _is_unpaused(state: Mapping[str, Any], check: Mapping[str, Any]) -> bool:
-    """After a pause the engine says unhealthy until a probe passes, although too few have failed."""
+    """Whether the container is reported as unhealthy only because it was paused.
+
+    After a pause the engine says unhealthy until a probe passes, although too few have failed.
+    """
     health = state.get("Health") or {}
     unproven = state["Status"] == "running" and health.get("FailingStreak", 0) < (check.get("Retries") or 3)
     return bool(unproven and health.get("Status") == "unhealthy")
 
 
 def _signal_number(name: str) -> int:
-    """A number, a name with or without SIG, or an offset such as RTMIN+3.  Events carry Linux's numbers."""
+    """Convert a signal's number, name (with or without SIG) or offset (RTMIN+3) into its number.
+
+    Events carry Linux's numbers.
+    """
     name = name.upper().removeprefix("SIG")
     if name.startswith(("RTMIN", "RTMAX")):
         return (34 if name.startswith("RTMIN") else 64) + int(name[5:] or 0)
@@ -403,13 +421,19 @@ def _signal_number(name: str) -> int:
 
 
 def start_period_s(check: Mapping[str, int]) -> float:
-    """No container is ready before its first probe, which may come only after an interval."""
+    """Return a health check's start period, extended to cover its first probe.
+
+    No container is ready before its first probe, which may come only after an interval.
+    """
     first_probe = (check.get("Interval") or 30e9) + (check.get("Timeout") or 30e9)
     return max(check.get("StartPeriod", 0), first_probe) / 1e9
 
 
 def _startup_s(check: Mapping[str, int]) -> float:
-    """Durations are in nanoseconds, and 0 means the engine's default."""
+    """Return the seconds that a health check may take to give a verdict after a start.
+
+    The check's durations are in nanoseconds, and 0 means the engine's default.
+    """
     probes = (check.get("Retries") or 3) * (check.get("Interval") or 30e9)
     return (check.get("StartPeriod", 0) + probes + (check.get("Timeout") or 30e9)) / 1e9
 
@@ -421,7 +445,7 @@ def _address(body: Mapping[str, Any]) -> str:
 
 
 def _is_disconnected(body: Mapping[str, Any]) -> bool:
-    """Several of Podman's modes have no network."""
+    """Whether a running container should have a network and has none. Several Podman modes need none."""
     if body["State"]["Status"] not in ("running", "restarting") or body["NetworkSettings"]["Networks"]:
         return False
     mode = str(body["HostConfig"].get("NetworkMode", ""))
@@ -440,7 +464,7 @@ def _is_unpublished(body: Mapping[str, Any]) -> bool:
     return bool(body["HostConfig"].get("PortBindings")) and not any(bound.values())
 
 
-def _exclusive(body: Mapping[str, Any]) -> str:
+def _exclusive_resource(body: Mapping[str, Any]) -> str:
     for bindings in (body["HostConfig"].get("PortBindings") or {}).values():
         for binding in bindings or ():
             if (port := binding.get("HostPort", "")).isdecimal() and int(port):
@@ -460,7 +484,7 @@ def micros(timestamp: str) -> Micros:
 
 
 def wall_micros(timestamp: str) -> Micros:
-    """The engine writes year 1 for "never", which becomes 0."""
+    """Convert an engine timestamp into wall-clock microseconds. Its year 1 for "never" becomes 0."""
     return max(0, round(datetime.fromisoformat(timestamp).timestamp() * SECOND))
 
 
@@ -470,7 +494,10 @@ def platform_in(body: Mapping[str, Any]) -> str:
 
 
 def _probed(health: Mapping[str, Any], check: Mapping[str, Any]) -> tuple[Micros, Micros] | None:
-    """The engine keeps only five results, so the start of a longer run is estimated."""
+    """Return the times of the first and last probe in the current streak of passes or failures.
+
+    The engine keeps only five results, so the start of a longer streak is estimated.
+    """
     if not (results := health.get("Log")):
         return None
     last = micros(results[-1]["Start"])

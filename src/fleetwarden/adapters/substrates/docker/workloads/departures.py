@@ -59,19 +59,19 @@ class Departures:
             self._state.update(
                 container.id, own_run=container.started_at, own_cause=cause, own_key=key, own_at=deadline
             )
-            self._start(container, stop)
+            self._start_thread(container, stop)
         return result
 
     def resume(self, container: Container) -> None:
         """Complete a departure that no thread attends to, as after a restart of the plane."""
         with self._lock:
             if self._engine.acting and container.id not in self._watched:
-                self._start(container, lambda: self._finish(container))
+                self._start_thread(container, lambda: self._finish(container))
 
     def close(self) -> None:
         self._closed.set()
 
-    def _start(self, container: Container, work: Callable[[], None]) -> None:
+    def _start_thread(self, container: Container, work: Callable[[], None]) -> None:
         def run() -> None:
             try:
                 work()
@@ -88,7 +88,10 @@ class Departures:
             self._inventory.invalidate(container.id)
 
     def _finish(self, container: Container) -> None:
-        """Await the exit, and delete the container. A second signal waits for the deadline: it aborts many workers."""
+        """Wait for the container to exit, and delete it if the scale-down has removed it.
+
+        A second signal is sent only at the deadline, because it aborts many workers.
+        """
         with suppress(EngineError):  # the next observation resumes it
             while not self._closed.is_set() and (current := self._inventory.inspect(container.id)):
                 if (cause := self.cause_of(current)) is None:  # somebody has started it again

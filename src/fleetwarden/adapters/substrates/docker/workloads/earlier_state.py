@@ -34,7 +34,7 @@ class _Copy(msgspec.Struct):
 
 
 class EarlierState(msgspec.Struct):
-    """Those parts of one state file."""
+    """The parts of an older state file that the store now keeps."""
 
     containers: dict[str, _History] = {}
     copies: dict[str, dict[str, _Copy]] = {}  # by selector and the id of a snapshot

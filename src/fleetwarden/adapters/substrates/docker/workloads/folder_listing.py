@@ -42,7 +42,7 @@ class Listing(NamedTuple):
 
 
 def is_same(one: tuple[int, int], other: tuple[int, int]) -> bool | None:
-    """Of two identities. None if one is unknown."""
+    """Whether two folder identities are the same, or None if either is unknown."""
     return all(a == b for a, b in zip(one, other, strict=True) if a and b) if one[0] and other[0] else None
 
 
@@ -53,7 +53,7 @@ def list_command(path: str, wanted: Iterable[str], skipped: Iterable[str]) -> tu
 
 
 def parse_listing(output: bytes) -> Listing | None:
-    """None if the command has failed or was cut short."""
+    """Parse the output of `list_command`. Return None if the command has failed or was cut short."""
     kind, _, rest = output.decode(errors="replace").partition("\n")
     entries = {each[6]: each for each in _ENTRY.finditer(rest)}
     if (own := entries.pop(None, None)) is None:
@@ -64,7 +64,10 @@ def parse_listing(output: bytes) -> Listing | None:
 
 
 def list_here(path: str, wanted: Iterable[str] = (), skipped: Iterable[str] = ()) -> Listing | None:
-    """If the plane has it at the same path. A folder on an overlay belongs to the plane's own image."""
+    """List a folder if the plane has it at the same path. Otherwise return None.
+
+    A folder on an overlay does not count, because it belongs to the plane's own image.
+    """
     found = parse_listing(_run(list_command(path, wanted, skipped)))
     return None if found and found.file_system == _OVERLAY else found
 
@@ -77,7 +80,10 @@ def read_here(path: str, bytes_max: int) -> bytes:
 
 
 def small_files_here(folder: str, depth: int, bytes_max: int) -> list[str]:
-    """Relative paths, those near the top first, if the plane has the folder at the same path."""
+    """List a folder's small files, if the plane has the folder at the same path.
+
+    The paths are relative, and those near the top come first.
+    """
     listed = os.fsdecode(_run(("sh", "-c", _SMALL_FILES_SCRIPT, folder, str(depth), _OVERLAY)))
     own_device = listed.partition(" ")[0]
     files = _REGULAR_FILE.findall(listed)

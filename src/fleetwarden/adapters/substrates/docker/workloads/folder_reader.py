@@ -31,7 +31,10 @@ _VOLATILE = re.compile(r"(/var)?/(run|dev)(/(?!media/|desktop/)|$)|/tmp(/[^/]+)?
 
 
 def binds(container: Container, *, strict: bool) -> list[Json]:
-    """A `--mount` is `strict`: the engine itself refuses to start a container without its source."""
+    """Return the container's bind mounts that may contain data: either the strict ones or the others.
+
+    A `--mount` is `strict`: the engine itself refuses to start a container without its source.
+    """
     body = json.loads(container.inspection)
     declared = body["HostConfig"].get("Mounts") or ()
     required = {each["Target"] for each in declared if not (each.get("BindOptions") or {}).get("CreateMountpoint")}
@@ -41,7 +44,7 @@ def binds(container: Container, *, strict: bool) -> list[Json]:
 
 
 def data_folders(container: Container) -> list[Json]:
-    """The writable ones whose content should outlast a reboot."""
+    """Return the container's writable bind mounts whose content should outlast a reboot."""
     mounts = (each for strict in (False, True) for each in binds(container, strict=strict) if each["RW"])
     kept = (each for each in mounts if not DISPOSABLE.search(each["Destination"]))
     return [each for each in kept if not (_VOLATILE.match(each["Source"]) or _VOLATILE.match(each["Destination"]))]
@@ -56,7 +59,10 @@ def creatable_folders(engine: Engine, container: Container) -> list[str]:
 
 
 def may_copy_out(engine: Engine, container: Container) -> bool:
-    """An observing plane cannot send the request of `Engine.require_sources`, so it has to see the folders itself."""
+    """Whether files can be read through the archive API without creating a missing data folder.
+
+    An observing plane cannot send the request of `Engine.require_sources`, so it has to see the folders itself.
+    """
     return engine.acting or exist_here(creatable_folders(engine, container))
 
 
@@ -65,7 +71,7 @@ def mounts_volume(container: Container) -> bool:
 
 
 def propagates(mount: Json) -> bool:
-    """As for FUSE, which may hang."""
+    """Whether a mount has shared or slave propagation, as for a FUSE file system, which may hang."""
     return bool(mount.get("Propagation", "").endswith(("shared", "slave")))
 
 
@@ -79,7 +85,7 @@ class FolderReader:
         self._nested = [str(each.relative_to(path)) for each in targets if path in each.parents]
 
     def mounted_listing(self, wanted: Iterable[str]) -> Listing | None:
-        """None if the image lacks the tools, or the exec is refused."""
+        """List the folder from inside the container, or return None without the tools or permission to exec."""
         try:
             return parse_listing(self._output(*list_command(self._path, wanted, self._nested)))
         except EngineError as error:
@@ -91,7 +97,10 @@ class FolderReader:
         return list_here(self._source, wanted, self._nested)
 
     def sample(self) -> dict[str, tarfile.TarInfo] | None:
-        """Its first files by their relative paths, without those of nested mounts. None if it is no folder."""
+        """Return the folder's first files by relative path, or None if the mount is not a folder.
+
+        Files of nested mounts are left out.
+        """
         archive = self._engine.read_start(f"/containers/{self._container.id}/archive", _SAMPLE_BYTES, path=self._path)
         path, found = PurePosixPath(self._path), list[tarfile.TarInfo]()
         with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as members:
@@ -118,7 +127,10 @@ class FolderReader:
         return self._output("ls", "-A", self._path).decode(errors="replace").splitlines()
 
     def host_identity(self) -> tuple[int, int]:
-        """If the plane has the source at the same path. An equal modification time shows that it is that folder."""
+        """Return the source folder's identity, or (0, 0) unless the plane has that folder at the same path.
+
+        An equal modification time shows that the plane sees the same folder as the engine.
+        """
         found = self.host_listing()
         return found.identity if found and abs(found.modified_at - self.modified_at()) <= 1 else (0, 0)
 

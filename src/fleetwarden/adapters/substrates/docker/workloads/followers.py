@@ -17,7 +17,7 @@ def owner_among(listed: Iterable[Listed], reference: str) -> Listed | None:
 
 
 def shared_namespaces(container: Container, owners: Mapping[str, Container | None]) -> tuple[str, str]:
-    """How it lost a namespace that it shares, and why it could not join its owners again; each may be "".
+    """Return how the container lost a shared namespace, and why it could not start again; each may be "".
 
     A container stays in the dead namespace of an owner that restarts, and names a removed owner for good.
     """
@@ -39,7 +39,10 @@ def shared_namespaces(container: Container, owners: Mapping[str, Container | Non
 def restarted_dependency(
     container: Container, dependencies: Mapping[DockerSpec, Sequence[Container]], state: EndpointState, now: Micros
 ) -> str:
-    """Why it is due for a restart, or "". As with Compose, a restart by a restart policy does not count."""
+    """Return the reason why a dependency's restart makes this container due for a restart, or "".
+
+    As with Compose, a restart by a restart policy does not count.
+    """
 
     def restarted_at(other: Container) -> Micros:
         history = state.history(other.id)
@@ -54,7 +57,7 @@ def restarted_dependency(
 
 
 def followers_by_workload(listed: Sequence[Listed]) -> dict[str, set[str]]:
-    """By selector: the running containers that follow its restart."""
+    """Return, by workload selector, the running containers that must restart after that workload."""
     found: dict[str, set[str]] = {}
     for entry in listed:
         if entry.state != "running":

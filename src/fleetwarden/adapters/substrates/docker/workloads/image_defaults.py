@@ -26,13 +26,13 @@ class Defaults(msgspec.Struct, frozen=True):
         return _digest(key, name, value) in self.settings
 
     def variables_among(self, env: list[str]) -> list[str]:
-        """Those that equal one of the image's, in the image's order."""
+        """Return the entries of `env` that equal one of the image's variables, in the image's order."""
         entries = {_digest(entry): entry for entry in env}
         return [entries[each] for each in self.env if each in entries]
 
 
 def config_of(image: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
-    """From an image's inspection, or None if that does not show it.
+    """Return the configuration in an image's inspection, or None if the inspection does not show it.
 
     If the containerd image store has skipped a layer's blob, it returns empty fields for the configuration and the OS.
     """

@@ -57,17 +57,17 @@ class Listed(msgspec.Struct, rename="pascal"):
 
     @property
     def name(self) -> str:
-        """Legacy links add names of the form /parent/alias."""
+        """The container's own name, ignoring the names of the form /parent/alias that legacy links add."""
         return next((name[1:] for name in self.names or () if name.count("/") == 1), self.id)
 
     @property
     def spec(self) -> DockerSpec:
-        """That of its workload."""
+        """The spec that selects the container's workload."""
         return labels.specs_of(self.name, self.labels or {})[-1]
 
     @property
     def condition(self) -> str:
-        """Its health or its exit code, or ""."""
+        """The container's health or exit code, as shown in parentheses in its status, or ""."""
         return self.status.partition("(")[2].partition(")")[0]
 
     @property
@@ -85,7 +85,7 @@ class Listed(msgspec.Struct, rename="pascal"):
 
     @property
     def all_addresses(self) -> set[str]:
-        """Its IPv4, IPv6 and hardware addresses."""
+        """The container's IPv4, IPv6 and hardware addresses."""
         networks = (self.network_settings.networks if self.network_settings else None) or {}
         return {
             at for each in networks.values() for at in (each.address, each.ipv6_address, each.hardware_address) if at
@@ -97,7 +97,7 @@ class Listed(msgspec.Struct, rename="pascal"):
 
     @property
     def network_owner(self) -> str:
-        """The id or name of the container whose network it shares, or ""."""
+        """The id or name of the container whose network this container shares, or ""."""
         kind, _, reference = (self.host_config or _HostConfig()).network_mode.partition(":")
         return reference if kind == "container" else ""
 
@@ -128,7 +128,11 @@ _LIST = msgspec.json.Decoder(list[Listed])
 
 
 class Inventory:
-    """`with_health` applies a declared health check to every container that is returned, and `version_of` names it."""
+    """Lists and inspects an engine's containers, and caches the inspections.
+
+    `with_health` applies a declared health check to every container that is returned, and `version_of` gives its
+    version.
+    """
 
     def __init__(
         self,
@@ -147,7 +151,7 @@ class Inventory:
         self.probes: Sequence[Listed] = ()  # the helpers of port probes in the last whole list, which omits them
 
     def confirmed_list(self) -> Sequence[Listed]:
-        """The previous list, if the same containers as then are stopped or not healthy. Otherwise a new one.
+        """List the containers, reusing the previous list if the same ones are stopped or not healthy.
 
         With the containerd image store, each container that a list returns costs the engine milliseconds of CPU.
         """
@@ -209,7 +213,10 @@ class Inventory:
         return [*self._read(filters=_NOT_RUNNING), *self._read(filters=_NOT_HEALTHY)]
 
     def _read(self, **query: object) -> Sequence[Listed]:
-        """A port probe joins another container's namespaces for a moment, and must not count as its follower."""
+        """List the engine's containers, except port probes.
+
+        A port probe joins another container's namespaces for a moment, and must not count as its follower.
+        """
         entries = _LIST.decode(self._engine.read("/containers/json", all=1, **query))
         probes = [each for each in entries if labels.PROBED in (each.labels or ())]
         if not query:
@@ -217,7 +224,7 @@ class Inventory:
         return [each for each in entries if each not in probes] if probes else entries
 
     def list(self) -> Sequence[Listed]:
-        """Newest first."""
+        """List all containers afresh, the newest first."""
         try:
             return self._list()
         finally:
@@ -235,7 +242,7 @@ class Inventory:
         return listed[::-1] if self._engine.is_podman else listed
 
     def _omitted_by_podman(self, container_id: str) -> tuple[_HostConfig, bool]:
-        """Its network mode, and whether it has a health check."""
+        """Return what Podman's list omits: a container's network mode, and whether it has a health check."""
         body = self._engine.find(f"/containers/{container_id}/json") or {}
         test = (body.get("Config", {}).get("Healthcheck") or {}).get("Test")
         return msgspec.convert(body.get("HostConfig", {}), _HostConfig), test not in (None, [], ["NONE"])
@@ -254,7 +261,7 @@ class Inventory:
         return Container.from_inspection(body | {"Config": body["Config"] | {"Image": version}})
 
     def details(self, entry: Listed) -> Container | None:
-        """An inspection that is as recent as the entry."""
+        """Return an inspection that is at least as recent as the list entry, from the cache if possible."""
         slot = self._cache.setdefault(entry.id, {}) if self._caching else {}
         period = monotonic() // EXITED_S if entry.state == "exited" else 0
         # Podman lists no endpoint id, so only the uptime shows a restart.

@@ -85,7 +85,7 @@ class Replica(Record):
 
     @property
     def settled(self) -> Container:
-        """Its container, or during a replacement the old one."""
+        """The replica's container or, during a replacement, the old container."""
         replaces = self.leftover is not None and self.container.labels.get(REPLACES) == self.leftover.id
         return self.leftover if self.leftover is not None and replaces else self.container
 
@@ -124,7 +124,10 @@ def record_stable(state: EndpointState, selector: str, found: Sequence[Replica],
 
 
 def _stored(served: Sequence[Revision], found: Sequence[Replica]) -> tuple[Revision, ...]:
-    """Parked containers come first, since a start runs them.  A candidate is omitted, even if it has served before."""
+    """Return the revisions of parked containers, which a start would run, then those that have served.
+
+    A candidate that runs beside the stable revision is omitted, even if it has served before.
+    """
     present = {replica.container.revision for replica in found}
     candidates = present.difference(served[:1]) if present.intersection(served[:1]) else set()
     parked = [replica.container.revision for replica in found if replica.parked]
@@ -175,7 +178,10 @@ def _awaits_start(replica: Replica) -> bool:
 
 
 def observe_vanished(service: Service, container: Vanished, at: Micros) -> ObservedService:
-    """Nothing is left to restart, so only a person can help."""
+    """Build the observation of a service whose container has vanished.
+
+    Nothing is left to restart, so only a person can help.
+    """
     failed = container.exit_code != 0 or container.by_shutdown or bool(container.container)
     how = "ended unobserved" if container.exit_code is None else f"exited with code {container.exit_code}"
     how = "ended in a shutdown of the engine" if container.by_shutdown else how
@@ -213,7 +219,7 @@ def observe_containers(
     side_effects: Mapping[str, tuple[str, ...]],
     at: Micros,
 ) -> ObservedService:
-    """`found` is not empty."""
+    """Build a service's observation from its replicas. `found` must not be empty."""
     # The planner repairs the first failed replica, so one that is held must not come before the others.
     replicas = sorted((replica for replica in found if not replica.parked), key=lambda replica: replica.held)
     instances = tuple(map(_instance, replicas))

@@ -13,7 +13,10 @@ LOCKED, REFUSED = "StartLocked", "StartRefused"
 
 
 def without_lock(inspection: Mapping[str, Any]) -> dict[str, Any]:
-    """The lock is no part of its configuration, and a refused start is no failure. Each becomes a key of its own."""
+    """Remove the traces of the start lock from an inspection, and record them in keys of their own.
+
+    The lock is not part of the container's configuration, and a refused start is not a failure.
+    """
     body = dict(inspection)
     if NETWORK in (networks := body["NetworkSettings"]["Networks"] or {}):
         others = {name: each for name, each in networks.items() if name != NETWORK}

@@ -71,12 +71,15 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def stop_was_requested(self) -> bool:
-        """Of the run at whose end the engine removes it."""
+        """Whether someone requested the stop of the run at whose end the engine removes the container."""
         run = self.auto_removed_run
         return self.own_run == run or (self.signalled_at >= run and not self.by_shutdown)
 
     def restarts(self, container: Container) -> int:
-        """How often in a row its restart policy has restarted it. The engine forgets its own count when it restarts."""
+        """Return how often in a row the restart policy has restarted the container.
+
+        The engine forgets its own count when it restarts.
+        """
         recent = self.starts and container.started_at - self.starts[0] - self.runs[0] < SHORT_RUN
         if not (recent and container.state == "running" and container.restart_policy in ("always", "unless-stopped")):
             return container.restart_count
@@ -84,7 +87,10 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
         return max(container.restart_count, sum(requested_at < start for start in self.starts))
 
     def ended_runs(self, *, checked: bool) -> list[EndedRun]:
-        """The latest first. Only its exit code is known. `checked`: the container has a health check."""
+        """Return the container's ended runs, the latest first. Only the latest run's exit code is known.
+
+        `checked` says that the container has a health check.
+        """
         was_ready = not checked or self.healthy_run > self.died_at - sum(self.runs[:1]) - SECOND
         clean = was_ready and not self.exit_code
         return [EndedRun(length=length, clean=clean and not index) for index, length in enumerate(self.runs)]
@@ -182,7 +188,7 @@ def state_file(folder: Path, endpoint: str, tls: str) -> Path:
 
 
 class EndpointState:
-    """Without a `path` it is kept in memory only."""
+    """The facts about one endpoint that the engine forgets, saved to `path` or else kept in memory."""
 
     def __init__(self, path: Path | None) -> None:
         self._path = path
@@ -206,7 +212,7 @@ class EndpointState:
             self.save()
 
     def advance(self, container_id: str, field: str, at: Micros) -> None:
-        """Move one of its times forward. The next observation saves it."""
+        """Move a timestamp in a container's history forward. The next observation saves the change."""
         with self._lock:
             if getattr(history := self.history(container_id), field) < at:
                 self._content.containers[container_id] = msgspec.structs.replace(history, **{field: at})
@@ -242,7 +248,10 @@ class EndpointState:
             self.update(container.id, auto_removed_run=container.started_at, auto_removed_as=(selector, container.name))
 
     def record_removal(self, container_id: str, now: Micros) -> None:
-        """It is gone, without a successor. Unless an event has explained that, or does so later, it has vanished."""
+        """Record that a container is gone without a successor.
+
+        Unless an event has explained the removal, or does so later, the container counts as vanished.
+        """
         with self._lock:
             history = self.history(container_id)
             (selector, name), run = history.auto_removed_as, history.auto_removed_run
@@ -293,7 +302,7 @@ class EndpointState:
         return [name for name, facts in list(self._content.copies.get(selector, {}).items()) if facts.complete]
 
     def spent_rooms(self, selector: str, now: Micros) -> list[str]:
-        """The ids of the workload's copies that no longer need the room that they hold."""
+        """Return the ids of the workload's copies whose reserved disk space is no longer needed."""
         known = list(self._content.copies.get(selector, {}).items())
         return [name for name, facts in known if 0 < facts.room_until <= now]
 
@@ -333,7 +342,7 @@ class EndpointState:
         return self._content.images.get(selector, {}).get(version, "")
 
     def images(self, selector: str) -> Mapping[str, str]:
-        """`image` for each version, the oldest first."""
+        """Return the image that last ran healthy as each version, the oldest first."""
         return self._content.images.get(selector, {})
 
     def record_image(self, selector: str, version: str, image: str) -> None:
@@ -344,11 +353,14 @@ class EndpointState:
                 self._dirty = True
 
     def revisions(self, selector: str) -> Sequence[Revision]:
-        """Those that have served, the latest first."""
+        """Return the workload's revisions that have served, the latest first."""
         return [served.revision for served in self._content.revisions.get(selector, ())]
 
     def version_of(self, container: Container) -> str:
-        """An update keeps the digest in its name when another tool creates an equal container from the moved tag."""
+        """Return a container's version, with the digest of an equal revision that has served, if any.
+
+        An update thus keeps the digest in its name when another tool creates an equal container from the moved tag.
+        """
         own = container.revision
         if labels.ACTION in container.labels or digest_in(own.version):
             return own.version
@@ -362,7 +374,10 @@ class EndpointState:
         return next((served.settings for served in known if served.revision == revision), None)
 
     def record_revision(self, selector: str, revision: Revision, settings: Mapping[str, str]) -> None:
-        """A series of broken revisions does not displace the last two steady ones."""
+        """Record a revision as the latest one that has served.
+
+        A series of broken revisions does not displace the last two steady ones.
+        """
         with self._lock:
             known = self._content.revisions.get(selector, [])
             if not known or known[0].revision != revision:
@@ -407,7 +422,7 @@ class EndpointState:
         return list(dict.fromkeys(image for images in latest for image in images if image))
 
     def job_images(self, project: str) -> dict[str, dict[str, Image]]:
-        """By job and its service's image id, the latest last."""
+        """Return a project's job images, by job and by its service's image id, the latest last."""
         return self._content.job_images.get(project, {})
 
     def record_job_images(self, project: str, job: str, images: Mapping[str, Image]) -> None:
@@ -468,9 +483,9 @@ class EndpointState:
             self._content.defaults, self._dirty = {**kept, image_id: defaults}, True
 
     def latest_images(self) -> set[str]:
-        """The short ids of the last two images that have served each workload: its own and its rollback target.
+        """Return the short ids of each workload's last two served images: its own and its rollback target.
 
-        Those that can read a set-aside copy are added.
+        The images that can read a set-aside copy are included too.
         """
         with self._lock:
             served = (

@@ -57,18 +57,27 @@ def image_of(template: Json) -> str:
 
 
 def _template_digest(template: Json) -> str:
-    """Identifies a task template through restarts, and in a task's copy of it, which omits the runtime."""
+    """Return a digest of a task template that a restart does not change.
+
+    A task's copy of the template, which omits the runtime, has the same digest.
+    """
     return digest({name: value for name, value in template.items() if name not in ("ForceUpdate", "Runtime")})[:23]
 
 
 def _task_digest(template: Json) -> str:
-    """Also leaves out the image's platforms, which `stack deploy` adds or drops without replacing a task."""
+    """Return a task template's digest without the image's platforms.
+
+    `stack deploy` adds or drops those without replacing a task.
+    """
     placement = {name: value for name, value in (template.get("Placement") or {}).items() if name != "Platforms"}
     return _template_digest(template | {"Placement": placement})
 
 
 class SwarmService:
-    """`slots` holds each replica's tasks, newest first, by the name that `docker service ps` shows."""
+    """A Swarm service with its tasks.
+
+    `slots` contains each replica's tasks, newest first, by the name that `docker service ps` shows.
+    """
 
     def __init__(self, body: Json, tasks: Sequence[Json], names: SwarmNames | None = None) -> None:
         self.body, self._names = body, names or SwarmNames()
@@ -78,8 +87,8 @@ class SwarmService:
         self.template = self.definition(self.spec["TaskTemplate"])
         self.replicas: int | None = self.spec["Mode"].get("Replicated", {}).get("Replicas")  # None: global, or a job
         self.update_state: str = (body.get("UpdateStatus") or {}).get("State", "")
-        self.slots = self._slots(tasks)
-        self.running = [task for slot in self.slots.values() for task in slot if _serving(task)]
+        self.slots = self._group_into_slots(tasks)
+        self.running = [task for slot in self.slots.values() for task in slot if _is_serving(task)]
 
     @property
     def revision(self) -> Revision:
@@ -87,7 +96,7 @@ class SwarmService:
 
     @property
     def names(self) -> SwarmNames:
-        """Those of its revision that have to be remembered."""
+        """The version and definition names of the current revision, which the plane has to remember."""
         version = deployed_as(self.labels, self.image)
         definitions = {_task_digest(self.spec["TaskTemplate"]): self.template}
         return SwarmNames({self.image: version} if version else {}, definitions)
@@ -116,7 +125,10 @@ class SwarmService:
 
     @property
     def on_request_only(self) -> str:
-        """Why only a person may restart it, or "".  A forced update would rerun its tasks and reset their attempts."""
+        """The reason why only a person may restart the service, or "".
+
+        A forced update would rerun its tasks and reset their attempts.
+        """
         policy = self.spec["TaskTemplate"].get("RestartPolicy") or {}
         if self.is_job:
             return "it is a job"
@@ -130,20 +142,20 @@ class SwarmService:
         return int(count) if count.isdecimal() and self.replicas == 0 else 0
 
     def version(self, image: str) -> str:
-        """The reference as its user wrote it: the CLI appends a digest to a tag."""
+        """Return an image reference as its user wrote it, without the digest that the CLI appends to a tag."""
         tagged = image.partition("@")[0]
         deployed = deployed_as(self.labels, image) or self._names.versions.get(image)  # `stack deploy` drops the label
         return deployed or (tagged if ":" in tagged.rpartition("/")[2] else image)
 
     @property
-    def _check(self) -> Json:
-        """Its declared health check. That of its image is not known here."""
+    def _health_check(self) -> Json:
+        """The health check that the service declares. The image's own check is not known here."""
         check = self.spec["TaskTemplate"].get("ContainerSpec", {}).get("Healthcheck") or {}
         return {} if check.get("Test") == ["NONE"] else dict(check)
 
     @property
     def _is_server(self) -> bool:
-        return bool(self._check) or labels.declared_job(self.labels) is False
+        return bool(self._health_check) or labels.declared_job(self.labels) is False
 
     @property
     def _is_periodic(self) -> bool:
@@ -159,7 +171,10 @@ class SwarmService:
         return _task_digest(task["Spec"]) == _task_digest(self.spec["TaskTemplate"])
 
     def exits(self, name: str) -> list[Json]:
-        """The replica's tasks of its current template that ended unasked, newest first. A job is meant to complete."""
+        """Return the replica's tasks of its current template that ended unexpectedly, newest first.
+
+        A job is meant to complete, so its completed tasks do not count.
+        """
         tasks, states = self.slots[name], FAILED if self.runs_once or self._is_periodic else (*FAILED, "complete")
         ended = (past for past in tasks if past["Status"]["State"] in states and not _was_evicted(past))
         return [past for past in ended if past["Spec"] == tasks[0]["Spec"]]
@@ -170,7 +185,7 @@ class SwarmService:
 
     @property
     def _pull_error(self) -> str:
-        """Of its latest update, unless a task of that has failed otherwise."""
+        """The image pull error of the latest update, or "" if a task of that update failed for another reason."""
         if self.reverted:
             error = self.earlier_pull_error
         else:
@@ -215,7 +230,7 @@ class SwarmService:
         ended = [past for past in tasks[:2] if past in exits and (failing or past["Status"]["State"] in FAILED)]
         waits = task["DesiredState"] == "ready" and (self.is_job or self._is_periodic)  # for its next run
         inactive, last = None, tasks[:2][-1] if waits else task
-        if _serving(task):
+        if _is_serving(task):
             status, detail = InstanceStatus.UP, ""
         elif last["Status"]["State"] == "complete" and self.is_job:
             status, detail, inactive = InstanceStatus.UNKNOWN, "job completed", Inactive.COMPLETED
@@ -224,7 +239,7 @@ class SwarmService:
             detail = f"exited with code 0, and may be a job; if so, label it {labels.JOB}=true"
         elif ended and not (state == "pending" and task["Status"].get("Err")):  # no restart can give it a node
             cause = self.body["UpdateStatus"].get("Message") if halted else "exited with code 0"
-            status, detail = InstanceStatus.DOWN, _error(ended[0]) or cause or "failed"
+            status, detail = InstanceStatus.DOWN, _task_error(ended[0]) or cause or "failed"
         elif state == "complete":
             status, detail, inactive = InstanceStatus.UNKNOWN, "exited with code 0", Inactive.UNEXPLAINED_EXIT
         elif state in _ENDED:
@@ -244,16 +259,19 @@ class SwarmService:
             crashed_after_s=typical_s(list(map(_run, exits))),
             inactive=inactive,
             starting_since=micros(task["Status"]["Timestamp"]) if state == "starting" else None,
-            start_period_s=start_period_s(self._check) if self._check else 0,
-            unchecked=not self._check,
+            start_period_s=start_period_s(self._health_check) if self._health_check else 0,
+            unchecked=not self._health_check,
             outdated=being_replaced and not self.is_current(task),
             incurable=status is InstanceStatus.DOWN and state == "starting",  # its successor is in its start period
         )
 
     def _with_crash_loop(self, replica: ObservedInstance, at: Micros) -> ObservedInstance:
-        """Without a health check, a task that is likely to end like the last ones only looks ready."""
+        """Mark a running replica as down if its earlier tasks show a crash loop.
+
+        Without a health check, a task that is likely to end like the last ones only looks ready.
+        """
         task, *earlier = self.slots[replica.id]
-        if replica.status is not InstanceStatus.UP or self._check:
+        if replica.status is not InstanceStatus.UP or self._health_check:
             return replica
         unasked = (each for each in earlier if each["Status"]["State"] != "shutdown")
         crashed = list(takewhile(lambda each: _has_crashed(each) and _is_like(each, task), unasked))
@@ -312,12 +330,13 @@ class SwarmService:
         )
 
     def _removal_ranks(self) -> dict[str, int]:
-        """Swarm first removes tasks without a node, and then the last task of whichever node has the most.
+        """Rank the replicas in the order in which Swarm would remove them, the lowest rank first.
 
-        Within a node, tasks that do not run come last, and otherwise those of the higher slots.
+        Swarm first removes tasks without a node, and then the last task of whichever node has the most. Within a node,
+        tasks that do not run come last, and otherwise those of the higher slots.
         """
         ranks, on_node = {}, Counter[str]()
-        for name, (task, *_) in sorted(self.slots.items(), key=lambda slot: not _serving(slot[1][0])):
+        for name, (task, *_) in sorted(self.slots.items(), key=lambda slot: not _is_serving(slot[1][0])):
             on_node[node := task.get("NodeID", "")] += 1
             ranks[name] = -on_node[node] if node else -len(self.slots) - 1
         return ranks
@@ -328,8 +347,11 @@ class SwarmService:
             return ready
         return max(0, ready - (update.get("Parallelism", 1) or ready))  # 0 updates all tasks at once
 
-    def _slots(self, tasks: Sequence[Json]) -> dict[str, list[Json]]:
-        """Swarm keeps the history of abandoned slots and drained nodes; those are not replicas."""
+    def _group_into_slots(self, tasks: Sequence[Json]) -> dict[str, list[Json]]:
+        """Group the tasks by replica slot.
+
+        Swarm keeps the history of abandoned slots and drained nodes, which are left out because they are not replicas.
+        """
         slots: dict[str, list[Json]] = {}
         for task in sorted(tasks, key=lambda task: (_wanted(task), micros(task["CreatedAt"])), reverse=True):
             slots.setdefault(f"{self.spec['Name']}.{task.get('Slot') or task.get('NodeID')}", []).append(task)
@@ -349,8 +371,8 @@ class SwarmService:
     def _predecessor(self, tasks: Sequence[Json]) -> Json | None:
         """Return the task that a start-first update keeps serving in a slot while its successor starts or fails."""
         newest = max(tasks, key=lambda task: micros(task["CreatedAt"]))
-        serving = next(filter(_serving, tasks), None)
-        if serving is None or _serving(newest):
+        serving = next(filter(_is_serving, tasks), None)
+        if serving is None or _is_serving(newest):
             return None
         update_has_failed_here = self.is_current(newest) and not self.is_current(serving)
         return serving if _wanted(newest) or update_has_failed_here else None
@@ -360,13 +382,16 @@ def _run(ended: Json) -> EndedRun:
     return EndedRun(length=micros(ended["Status"]["Timestamp"]) - micros(ended["CreatedAt"]))
 
 
-def _error(task: Json) -> str:
-    """An exit is worded like that of a container."""
+def _task_error(task: Json) -> str:
+    """Return a task's error message, with an exit worded like a container's."""
     return re.sub(r"^task: non-zero exit \((\d+)\)", r"exited with code \1", task["Status"].get("Err", ""))
 
 
 def _has_crashed(task: Json) -> bool:
-    """One that was stopped as unhealthy has a health check from its image."""
+    """Whether a task exited with an error by itself.
+
+    A task that was stopped as unhealthy does not count: it has a health check from its image.
+    """
     error = task["Status"].get("Err", "")
     return "non-zero exit" in error and "unhealthy" not in error
 
@@ -390,15 +415,18 @@ def _wanted(task: Json) -> bool:
     return task["DesiredState"] in ("ready", "running", "complete")  # the last for the tasks of a job
 
 
-def _serving(task: Json) -> bool:
-    """A task with a health check is `running` only once it is healthy."""
+def _is_serving(task: Json) -> bool:
+    """Whether a task runs and is meant to. A task with a health check is `running` only once healthy."""
     return bool(task["Status"]["State"] == "running" and task["DesiredState"] in ("running", "complete"))
 
 
 def read_services(
     engine: Engine, names: Collection[str], state: EndpointState | None = None
 ) -> Mapping[str, SwarmService]:
-    """Those of the named services that exist, in two calls. Their revisions get the names that `state` remembers."""
+    """Read the named services that exist, with their tasks, in two calls.
+
+    Their revisions get the names that `state` remembers.
+    """
     bodies = {body["ID"]: body for body in engine.get("/services") if body["Spec"]["Name"] in names}
     tasks: dict[str, list[Json]] = {}
     query = {"filters": json.dumps({"service": list(bodies)})} if len(bodies) == 1 else {}
