@@ -29,7 +29,7 @@ def test_an_override_is_set_survives_the_plane_and_is_cleared(world: Workspace) 
     assert len(world.pids("web")) == 3
 
     told = world.run("override", "clear", "web", "--reason", "over")
-    assert (told.code, told.lines) == (0, ["O-1 of web is cleared"])
+    assert (told.code, told.lines) == (0, ["O-1 of web, set by admin, is cleared"])
     eventually(lambda: len(world.pids("web")) == 2)
     history = world.run("history", "web")
     assert "admin overrides web" in history.out

@@ -50,7 +50,7 @@ def clear(call: Call, service: ServiceArgument, reason: ReasonOption = "") -> No
     """Remove a service's override."""
     path = f"/services/{quoted(service)}/override"
     item = call.plane().ask("DELETE", path, query={"reason": reason or None}).body
-    call.answer(item, f"{item['id']} of {service} is cleared")
+    call.answer(item, f"{item['id']} of {service}, set by {item['by']}, is cleared")
 
 
 @override.command("list")
