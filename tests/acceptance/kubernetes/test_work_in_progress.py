@@ -43,7 +43,7 @@ def test_a_stateful_set_waits_for_its_last_pod(kube, tmp_path):
     with plane_for(kube, tmp_path) as plane:
         begin(kube, plane, "StatefulSet", quorum=0)
         rest(kube, plane, "web-0", "web-1")
-        until(lambda: "for the work of web-2 (1 in progress);" in plane.web()["reason"])
+        until(lambda: "for the work of web-2 (1 in progress)," in plane.web()["reason"])
         rest(kube, plane, "web-2")
         until(lambda: names(kube) == {"web-0", "web-1"})
 
