@@ -7,6 +7,7 @@ and counted without stopping the thread. Shutdown lets passes finish and release
 from collections.abc import Callable, Sequence
 from functools import partial
 from threading import Event, Lock, Thread
+from time import thread_time
 
 import msgspec
 import structlog
@@ -25,6 +26,9 @@ from fleetwarden.ports.system import Clock, IdSource
 log = structlog.get_logger(__name__)
 JITTER = 0.1
 LATE_FACTOR = 3.0  # a pass this many intervals late counts as overdue
+# A poll that is expensive, as while a thousand services start, leaves most of the CPU to the work that it observes.
+POLL_PAUSE_PER_CPU_S = 15.0
+POLL_PAUSE_MAX_S = 3.0
 
 
 class Subscription(msgspec.Struct, frozen=True, kw_only=True):
@@ -153,15 +157,19 @@ class Loop:
         event = self._wakes.event(subscription.name)
         while not self._stop.is_set():
             event.clear()  # before the pass: a wake-up during it is not lost
+            cpu_before_s = thread_time()
             self.tick(subscription.name)
             if not self._stop.is_set():
+                pause_s = self._pause_s(subscription, event, cpu_s=thread_time() - cpu_before_s)
                 jitter = 1.0 + JITTER * (2.0 * self._ids.fraction() - 1.0)
-                self._clock.wait(event, self._pause_s(subscription, event) * jitter)
+                self._clock.wait(event, pause_s * jitter)
 
-    def _pause_s(self, subscription: Subscription, wake: Event) -> float:
-        if self._rest is None or not subscription.rests:
+    def _pause_s(self, subscription: Subscription, wake: Event, *, cpu_s: float) -> float:
+        """Return the time until the next pass. `cpu_s` is the cost of the last one."""
+        if not subscription.rests:
             return subscription.interval_s
-        return self._rest.pause_s(wake, subscription.interval_s)
+        interval_s = max(subscription.interval_s, min(cpu_s * POLL_PAUSE_PER_CPU_S, POLL_PAUSE_MAX_S))
+        return interval_s if self._rest is None else self._rest.pause_s(wake, interval_s)
 
     def tick(self, name: str) -> object:
         """Run one pass of a subscription. Raises NotFound.

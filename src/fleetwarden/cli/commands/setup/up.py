@@ -50,6 +50,7 @@ lazy from fleetwarden.cli.render import up as render_up
 lazy from fleetwarden.cli.render.up import LINES_MAX, settled, show_activity, show_outcome
 lazy from fleetwarden.web.server import Beyond, serve
 
+COLLECT_AFTER_OBJECTS = 20_000  # a pass over a large fleet makes more short-lived objects than the default allows
 READY_WITHIN_S = 20.0  # for the screen only: what takes longer goes on becoming ready
 DRAIN_S = 30.0
 EXIT_S = DRAIN_S + 5  # after this, a store that hangs no longer delays the exit
@@ -193,6 +194,7 @@ def _loading() -> Iterator[None]:
         yield
     finally:
         gc.freeze()
+        gc.set_threshold(COLLECT_AFTER_OBJECTS)
         gc.enable()
 
 
