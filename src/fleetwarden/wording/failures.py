@@ -84,7 +84,7 @@ ENTRIES: Mapping[str, Entry] = {
     Note.NOTHING_TO_REPLACE: Entry("no replica had to be replaced"),
     Note.OLD_CONTAINER_KEPT: Entry("the old container of {replica} was kept"),
     Note.OLD_CONTAINER_RESTORED: Entry("the old container of {replica} was restored"),
-    Note.OLD_REPLICAS_RUN: Entry("its old replicas run again"),
+    Note.OLD_REPLICAS_RUN: Entry("the replicas from before run again"),
     Note.START_LEFT_TO_REPAIR: Entry("its start is left to a repair: {error}"),
     Note.OLD_CONTAINER_LEFT_TO_REPAIR: Entry("its old container is left to a repair: {error}"),
     Note.JOB_HAS_LATER_IMAGE: Entry(

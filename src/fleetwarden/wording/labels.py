@@ -45,6 +45,7 @@ UPDATE_OUTCOMES = {  # the words and the tone of each outcome of a recent update
     "replaced": ("failed, then replaced", "bad"),
     "halted": ("halted", "warn"),
     "rolled_back": ("rolled back", "warn"),
+    "rollback_failed": ("rollback failed", "bad"),
     "not_applied": ("not applied", "warn"),
 }
 UPDATE_TONES = {"failed": "bad", "error": "bad", "held": "warn", "available": "warn", "current": "good"}

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from datetime import tzinfo
 
 from fleetwarden.domain.actions import ActionApproval, ActionRequest, Kind, Source
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.fleet import ObservedService, Presence, ServiceStatus
 from fleetwarden.domain.incidents.evidence import cause_and_output, later_output
 from fleetwarden.domain.incidents.model import Affected, Fault, Handler, Incident, IncidentKind, Reason
@@ -102,7 +103,7 @@ def incident_open(facts: IncidentFacts, zone: tzinfo, speaker: Speaker) -> Text:
     incident = facts.incident
     cause, output = _evidence(incident, speaker)
     effect = {} if facts.approval is None else _effect(facts.approval.request, zone)
-    progress = "" if "kept" in effect else incident.progress  # which would repeat the lines of a restore
+    progress = "" if "kept" in effect else _progress(facts)  # which would repeat the lines of a restore
     details = (
         progress,
         *_unless_in(progress, list(effect.values())),
@@ -118,6 +119,14 @@ def incident_open(facts: IncidentFacts, zone: tzinfo, speaker: Speaker) -> Text:
     )
 
 
+def _progress(facts: IncidentFacts) -> str:
+    """Say what is being done, without a warning about the data that a note of the release gives in full."""
+    progress, failed = facts.incident.progress, facts.failed
+    if failed is None or all(note.code != Note.PLACES_STAY for note in failed.notes):
+        return progress
+    return ". ".join(each for each in progress.split(". ") if each.lower() != failed.release.unrestored.lower())
+
+
 def _evidence(incident: Incident, speaker: Speaker) -> tuple[str, str]:
     """Return the cause of an incident in words, and the service's own words. Either may be ""."""
     cause, output = cause_and_output(incident)
@@ -128,14 +137,17 @@ def _evidence(incident: Incident, speaker: Speaker) -> tuple[str, str]:
 
 
 def _both_errors(facts: IncidentFacts) -> str:
-    """Quote a failed release and the earlier version that has crashed after it, or return "" without both."""
+    """Quote a failed release and the earlier version that fails after it, each by its name, or return ""."""
     failed = facts.failed
     if failed is None or failed.release.failure is None or not failed.runs_earlier:
         return ""
     first, later = failed.release.failure.reason.output, later_output(facts.incident, failed.release.revision.version)
-    if not (first and later and facts.incident.subject == failed.service):
+    if not first or facts.incident.subject != failed.service:
         return ""
-    return f"{failed.version}: {first}; {failed.running}: {later}"
+    if later:
+        return f"{failed.version}: {first}; {failed.running}: {later}"
+    quotes_release = cause_and_output(facts.incident)[1] == first
+    return f"{failed.version}: {first}" if quotes_release and _fails_on_its_data(facts.incident) else ""
 
 
 def _notes(facts: IncidentFacts, speaker: Speaker, *, cause_is_shown: bool) -> list[str]:
@@ -183,8 +195,10 @@ def _trouble(facts: IncidentFacts) -> str:
             failed.version if is_named else f"{failed.service} {failed.version.removeprefix(f'{failed.service}:')}"
         )
         event = f"{version} {failed.release.ending}"
-        if any(step.ref == DOES_NOT_FIT for step in incident.steps):
+        if _fails_on_its_data(incident):
             return f"{event}, and {failed.running} fails too on its data"
+        if any(fault.has_served_on_data and not fault.ready for fault in facts.faults.values()):
+            return f"{failed.running} fails now, although it had served since {event}"
         if any(fault.reason is Reason.MIGRATED_DATA for fault in facts.faults.values()):
             return f"{event}, and {failed.running} may not fit the data"
         if failed.running_has_served:
@@ -198,6 +212,11 @@ def _trouble(facts: IncidentFacts) -> str:
     if fault.relapsed:
         return "it keeps failing"
     return "something has failed" if fault.ready >= fault.total > 0 else ""
+
+
+def _fails_on_its_data(incident: Incident) -> bool:
+    """Whether the earlier version keeps failing on the data that a failed release has left."""
+    return any(step.ref == DOES_NOT_FIT for step in incident.steps)
 
 
 def _call(facts: IncidentFacts) -> str:

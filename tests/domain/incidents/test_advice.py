@@ -108,6 +108,13 @@ ROWS = [
         "snapshots list",
     ),
     (
+        "fails_after_manual_rollback",
+        case(CRASHED, latest=rolled_back(failure=failed_release()["release"].failure, stopped_at=at(-5))),
+        "person",
+        "The rollback to 1 has failed",
+        "snapshots list",
+    ),
+    (
         "partial_rollback",
         case(CRASHED, latest=rolled_back(unrestored="a secret")),
         "person",
@@ -205,6 +212,13 @@ ROWS = [
         "Its watch has no verdict, since",
         "logs",
     ),
+    (
+        "undecided_rollback",
+        situation(1, NEW_CRASHED, short_since=-90, **failed_release(rollback=Rollback(key="k"))),
+        "plane",
+        "Its rollback is about to be decided",
+        "logs",
+    ),
     ("blocked_repair", case(CRASHED, block=Cause.BACKOFF), "person", "Restarts have not helped", "logs"),
     (
         "blocked_repair",
@@ -237,6 +251,13 @@ def test_the_first_rule_that_applies_gives_the_advice(rule, given, handler, text
 
 def test_every_rule_has_a_row():
     assert list(dict.fromkeys(f"_{row[0]}" for row in ROWS)) == [each.__name__ for each in ADVICE]
+
+
+@pytest.mark.parametrize(("served_s", "command"), [(20, "updates"), (400, "logs web")])
+def test_no_restore_is_advised_for_old_code_that_had_served_on_migrated_data(served_s, command):
+    later = MIGRATED | {"escalation": None}
+    serving = (situation(0, seen(UP), **MIGRATED), situation(served_s, seen(UP), **later))
+    assert after(*serving, situation(served_s + 5, CRASHED, **later)).steps[0].command == f"fleetwarden {command}"
 
 
 def test_old_code_on_migrated_data_names_the_backup_and_closes_the_incident_only_second():

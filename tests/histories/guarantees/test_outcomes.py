@@ -68,3 +68,6 @@ def test_a_rollback_that_fails_is_reported_as_such_and_its_update_stays():
         until(world, lambda: [each for _, each in world.phone if "the rollback to 1.0 failed" in each.title])
         shown = user.open("/updates")
         assert ("Rollback failed" in shown, "olled back" in shown + world.command("updates")[1]) == (True, False), shown
+        [title] = [each.title for _, each in world.phone if "the rollback to 1.0 failed" in each.title]
+        versions, page = world.command("versions", "web")[1], user.open("/services/web")
+        assert ("is down" in title, "rolled back" in versions, "Restored by" in page) == (False,) * 3, (title, versions)

@@ -105,9 +105,11 @@ def _timeline_entry(
     untouched = release.phase is Phase.CANCELLED or (
         rollout is not None and not (rollout.replacing or rollout.replaced)
     )
-    how = (
-        "tried" if untouched and not release.runs else _HOW[Origin.ROLLBACK if release.is_rollback else release.origin]
-    )
+    how = _HOW[Origin.ROLLBACK if release.is_rollback else release.origin]
+    if untouched and not release.runs:
+        how = "tried"
+    elif release.is_rollback and release.partial:
+        how = "tried in a rollback"
     rolling = release.phase is Phase.ROLLING
     return TimelineEntry(
         version=release.revision.version,
@@ -180,6 +182,8 @@ def _verdict_milestones(tx: Tx, release: Release, *, untouched: bool, taken_back
             yield Milestone(_passed(tx, release), "succeeded")
         case Phase.KEPT:
             yield Milestone("recovered and kept", "succeeded")
+        case Phase.ROLLED_BACK if release.is_failed_rollback:
+            pass
         case Phase.ROLLED_BACK | Phase.CANCELLED:
             yield Milestone("no replica was changed" if untouched else "rolled back", "")
         case Phase.UNVERIFIED | Phase.SUPERSEDED if release.origin is not Origin.FOUND and release.failure is None:

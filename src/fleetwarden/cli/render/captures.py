@@ -69,16 +69,23 @@ def show_versions(screen: Screen, body: Item, now: Any) -> None:
 def _show_releases(screen: Screen, releases: Sequence[Item], names: Mapping[str, str], now: Any) -> None:
     """A row for each release, and then the settings that the latest ones have changed."""
     rows = [
-        (shown(each["at"], now), named(each["version"] or "–", names), _author(each), status_word(each["phase"]))
-        for each in releases
+        (shown(each["at"], now), named(each["version"] or "–", names), _author(each), _state(each)) for each in releases
     ]
     if rows:
         screen.table(("SINCE", "VERSION", "BY", "STATE"), rows)
     for release in (each for each in releases if each["changes"]):
-        screen.line(f"Changed {shown(release['at'], now)}:")
+        screen.line(f"{'Tried' if _is_failed_rollback(release) else 'Changed'} {shown(release['at'], now)}:")
         for change in release["changes"]:
             text = setting_change(change)
             screen.line(f"  {named(text, names) if change['setting'] == 'image' else text}", indent=4)
+
+
+def _is_failed_rollback(release: Item) -> bool:
+    return release["origin"] == "rollback" and release["phase"] == "rolled_back" and bool(release["problem"])
+
+
+def _state(release: Item) -> str:
+    return status_word("failed" if _is_failed_rollback(release) else release["phase"])
 
 
 def _author(release: Item) -> str:

@@ -147,6 +147,8 @@ class StoredRecords:
 
     def is_undone(self, service: str, release: int) -> bool:
         history = self._tx.releases.of(service)
+        if (following := history.numbered(release + 1)) is not None and following.is_rollback:  # even a failed one
+            return True
         results = {each.number: result for _, each, result in recent_deploys([history], len(history.releases))}
         return results.get(release) in (Result.ROLLED_BACK, Result.UNDONE, Result.WENT_BACK, Result.REPLACED)
 

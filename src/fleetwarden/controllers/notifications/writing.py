@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from fleetwarden.controllers.notifications.records import StoredRecords
+from fleetwarden.domain.failures import Note
 from fleetwarden.domain.fleet import Service
 from fleetwarden.domain.messages.grouping import Fields, RoutedNotice
 from fleetwarden.domain.messages.model import (
@@ -22,6 +23,7 @@ from fleetwarden.wording.speaker import Speaker, summary_of
 from fleetwarden.wording.stories import Text
 
 FIELD_CHARACTERS_MAX = 2000
+_REVERTED = (Note.OLD_REPLICAS_RUN, Note.OLD_CONTAINER_RESTORED)
 
 
 def written(message: Message, recipient: Recipient, records: StoredRecords) -> RoutedNotice:
@@ -44,7 +46,7 @@ def written(message: Message, recipient: Recipient, records: StoredRecords) -> R
     names = records.names_in(notice)
     speaker = Speaker(names, recipient.zone, quotes=recipient.gets_output)
     if recipient.quiet:
-        state = "" if notice.kind is NoticeKind.ALERT else stories.condition(*records.state_of(notice.subject))
+        state = stories.condition(*records.state_of(notice.subject)) if _has_known_state(notice) else ""
         return _with_text(envelope, stories.event(notice, state, speaker), names)
     is_explained = notice.kind in (NoticeKind.INCIDENT, NoticeKind.APPROVAL)
     cause = _cause(notice, speaker)[:FIELD_CHARACTERS_MAX] if is_explained else ""
@@ -55,6 +57,12 @@ def written(message: Message, recipient: Recipient, records: StoredRecords) -> R
         blocked_by=named(notice.fact("blocked_by")[:FIELD_CHARACTERS_MAX], names),
     )
     return replace(envelope, summary=named(summary_of(notice, speaker), names), fields=fields)
+
+
+def _has_known_state(notice: Notice) -> bool:
+    """Whether the last observation may be named beside a notice. One from before a revert is out of date."""
+    codes = {each.code for each in notice.reason.parts() if isinstance(each, Reason)}
+    return notice.kind is not NoticeKind.ALERT and codes.isdisjoint(_REVERTED)
 
 
 def _cause(notice: Notice, speaker: Speaker) -> str:

@@ -146,6 +146,9 @@ def _fails_on_migrated_data(fault: Fault, situation: Situation) -> Advice | None
     """Advise a fix or a restore if the old revision keeps failing on migrated data, which no restart can cure."""
     if not situation.is_on_migrated_data or situation.useful_approvals or not _keeps_failing(situation):
         return None
+    if fault.has_served_on_data:  # a restore would discard good writes
+        label = "It had served on this data, so the cause may lie elsewhere. Read its logs"
+        return _person("", suggestions.inspect(fault.service, label), suggestions.confirm(fault.service))
     return _person("", suggestions.fix_forward(fault.service, situation.backup_at), suggestions.inspect(fault.service))
 
 
@@ -159,6 +162,19 @@ def _fails_on_kept_data(fault: Fault, situation: Situation) -> Advice | None:
         return None
     restore = suggestions.restore_data(fault.service, release.snapshot)
     return _person("", restore, suggestions.inspect(fault.service))
+
+
+def _fails_after_manual_rollback(fault: Fault, situation: Situation) -> Advice | None:
+    """Advise returning to the state before a person's rollback, whose version runs and has never been ready."""
+    rollback = situation.rollback
+    if rollback is None or rollback.undoes is not None or situation.release_behind(fault) is not None:
+        return None
+    if not (rollback.runs and rollback.has_failed and situation.is_idle) or rollback.ready_at:
+        return None
+    text = f"The rollback to {abbreviated(rollback.revision.version)} has failed"
+    has_copied_data = bool(rollback.stopped_at or rollback.snapshot)
+    way_back = [suggestions.undo_rollback(fault.service)] if has_copied_data else []
+    return _person(text, *way_back, suggestions.inspect(fault.service))
 
 
 def _keeps_failing(situation: Situation) -> bool:
@@ -441,6 +457,16 @@ def _awaited_verdict(_: Fault, situation: Situation) -> Advice | None:
     return _plane(text, *steps) if only_awaits_dependency else _person(text, *steps)
 
 
+def _undecided_rollback(fault: Fault, situation: Situation) -> Advice | None:
+    """Report a release that has only just failed, if a page cannot wait for the decision on its rollback."""
+    release, block = situation.unresolved_release, situation.obstacle
+    if release is None or not (release.undecided and situation.is_idle) or _is_rollback_late(situation):
+        return None
+    if block is not None and block.cause is not Cause.ROLLBACK:
+        return None
+    return _plane("Its rollback is about to be decided", suggestions.inspect(fault.service))
+
+
 def _blocked_repair(_: Fault, situation: Situation) -> Advice | None:
     """Offer the steps for a repair that awaits approval or is blocked, or for a failed release that still runs."""
     steps = _repair_steps(situation)
@@ -483,6 +509,7 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _stalled_rollout,
     _fails_on_migrated_data,
     _fails_on_kept_data,
+    _fails_after_manual_rollback,
     _partial_rollback,
     _outside_cause,
     _runs_on_migrated_data,
@@ -498,6 +525,7 @@ ADVICE: tuple[Callable[[Fault, Situation], Advice | None], ...] = (
     _running_action,
     _open_alert,
     _awaited_verdict,
+    _undecided_rollback,
     _blocked_repair,
     _usual_repair,
 )

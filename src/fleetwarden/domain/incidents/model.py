@@ -123,6 +123,8 @@ class Fault(Record):
     halted: bool = False  # that release has not failed by itself, as when it only goes back with its application
     alert: str = ""  # the name of an alert that has not resolved since that release
     unrelated_until: Micros = 0  # a release that had failed by then did not cause the current failure
+    fits_data_since: Micros = 0  # since when the earlier revision is healthy on data that the release may have changed
+    has_served_on_data: bool = False  # that has lasted, so the data does not explain a later failure
 
     # The notification, from `urgency.urgency`.
     reason: Reason | None = None

@@ -211,8 +211,10 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
             return bool(group.storms)
         case _ if step.ref == DOES_NOT_FIT and incident.relapsed:  # an update would forestall the new outage's page
             return False
-        case _:  # a crash loop serves for moments, which is no news
-            return not (step.ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT))
+        case _ if step.ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT):
+            return any(fault.has_served_on_data for fault in group.faults)  # a crash loop serves for moments too
+        case _:
+            return True
 
 
 def _has_approval_expired(incident: Incident, group: Group) -> bool:

@@ -235,6 +235,7 @@ def _observed(
     if fails_again:
         fault = _without_last_failure(fault, situation)
     fault = _with_release(_with_facts(fault, situation), situation)
+    fault = _with_health_on_data(fault, situation)
 
     if overdue is None and _is_over(fault, situation):
         if fault.has_ended and situation.escalation is None:
@@ -337,6 +338,17 @@ def _with_release(fault: Fault, situation: Situation) -> Fault:
     return replace(
         fault, failed_version=version, release=release.action_seq, application=application, halted=release.halted
     )
+
+
+def _with_health_on_data(fault: Fault, situation: Situation) -> Fault:
+    """Record whether the earlier revision has stayed healthy on data that a failed release may have changed."""
+    if not situation.is_on_migrated_data or situation.is_running(Kind.DEPLOY):
+        return replace(fault, fits_data_since=0, has_served_on_data=False)
+    if not is_healthy(situation.seen):
+        return replace(fault, fits_data_since=0)
+    since = fault.fits_data_since or situation.now
+    has_lasted = situation.now - since >= STABLE_AFTER_RELAPSE
+    return replace(fault, fits_data_since=since, has_served_on_data=fault.has_served_on_data or has_lasted)
 
 
 def _is_over(fault: Fault, situation: Situation) -> bool:

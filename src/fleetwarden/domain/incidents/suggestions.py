@@ -165,6 +165,11 @@ def restore_data(service: str, snapshot: str) -> NextStep:
     return _step(Verb.LIST_SNAPSHOTS, service, label, ref=DOES_NOT_FIT)
 
 
+def undo_rollback(service: str) -> NextStep:
+    """Return the step that leads to the snapshot with the version and the data that a rollback has replaced."""
+    return _step(Verb.LIST_SNAPSHOTS, service, "To undo the rollback, restore the snapshot that it has set aside")
+
+
 def _backup(at: Micros | None) -> str:
     """Return the words for the backup to restore. `at` is the start of the deploy that made a backup, or None."""
     return "the backup" if at is None else f"the backup that its deploy made after {rfc3339(at)}"

@@ -26,6 +26,7 @@ class Result(StrEnum):
     REPLACED = auto()  # it failed, and a later deploy has taken over its data
     HALTED = auto()  # without a verdict on its image, and it still runs
     ROLLED_BACK = auto()  # although it has not failed itself
+    ROLLBACK_FAILED = auto()  # a rollback has replaced it, and the earlier version has never been ready since
     NOT_APPLIED = auto()  # no replica was changed
 
 
@@ -103,8 +104,12 @@ def result_of(history: History, release: Release) -> Result:
     if result is Result.WENT_BACK and history.is_undone(release):
         return Result.UNDONE
     lasting = (each for each in history.effective if each is release or not each.is_failed_rollback)
-    taken_back = any(later.is_rollback and each is release for later, each in pairwise(lasting))
-    return Result.ROLLED_BACK if taken_back and result in (Result.UPDATED, Result.ALERTING) else result
+    following = next((later for later, each in pairwise(lasting) if each is release), None)
+    if following is None or not following.is_rollback or result not in (Result.UPDATED, Result.ALERTING):
+        return result
+    if following.revision.matches(release.revision):  # a restore that has brought this release back
+        return result
+    return Result.ROLLBACK_FAILED if following.has_failed and not following.ready_at else Result.ROLLED_BACK
 
 
 def recent_deploys(histories: Iterable[History], most: int) -> list[tuple[History, Release, Result]]:

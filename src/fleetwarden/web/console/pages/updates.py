@@ -219,7 +219,7 @@ def _past_release_row(visit: Visit, members: Sequence[FleetRelease]) -> Past:
     release = next((each for each in members if UPDATE_OUTCOMES[each.result][1] == "bad"), release)
     label, tone = UPDATE_OUTCOMES[release.result]
     badge = Badge(tone or "quiet", label.capitalize())
-    has_failed_rollback = release.is_rollback and release.result in (Result.UNDONE, Result.WENT_BACK)
+    has_failed_rollback = release.is_rollback and release.result in (Result.FAILED, Result.UNDONE, Result.WENT_BACK)
     if has_failed_rollback:
         badge = Badge("bad", "Rollback failed")
     elif release.result in _UNDONE:
