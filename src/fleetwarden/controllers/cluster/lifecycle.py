@@ -40,7 +40,7 @@ class Revision(Record):
 
 
 def latest(tx: Tx, cadence: str, unit: str) -> Revision | None:
-    """The unit's newest revision, if any."""
+    """Return the newest recorded change to one shard or worker pool (`unit`) of a controller (`cadence`)."""
     stored = tx.facts.get(f"{cadence}.{unit}")
     return None if stored is None else msgspec.convert(stored, Revision)
 

@@ -118,7 +118,7 @@ class UpdatePlanner:
     def _first_request(self, application: ApplicationUpdate, *, is_automatic: bool = True) -> ActionRequest:
         """Build the request for an application's first member.
 
-        A manual update does not ask about places without a copy, because its preview names them.
+        A manual update needs no approval for data that gets no snapshot, because its preview names that data.
         """
         request = self._request(application.members[0], application)
         if is_automatic:

@@ -16,7 +16,10 @@ RECYCLED_AFTER: Micros = 10 * SECOND  # a worker that has served and exits with 
 
 
 class EndedRun(Record):
-    """A run that ended unasked. `clean`: with exit code 0, after it had been ready or where nothing checks that."""
+    """A run of a replica that ended although nobody had stopped it.
+
+    It is `clean` if it exited with code 0, and either had been ready or has no health check.
+    """
 
     length: Micros
     clean: bool = False

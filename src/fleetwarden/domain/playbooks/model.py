@@ -55,9 +55,9 @@ class When(StrEnum):
 
 
 class PlaybookStep(Record):
-    """One step. `action` is the kind that decide and escalate request.
+    """One step of a playbook. `action` is the kind of action that a `decide` or `escalate` step requests.
 
-    `wait_s` is the duration of a wait step, or the timeout of a resolved step.
+    `wait_s` is the duration of a `wait` step, or the timeout of a `resolved` step.
     """
 
     kind: StepKind

@@ -42,7 +42,7 @@ class BudgetLedger(Protocol):
 
 @runtime_checkable
 class AccountLedger(Protocol):
-    """A ledger that keeps callers' uses apart. As a `BudgetLedger` it counts the shared ones."""
+    """The record of past actions by caller, for budgets per caller. Its inherited methods serve the shared budgets."""
 
     def of_accounts(self, accounts: Accounts) -> BudgetLedger: ...
 

@@ -67,7 +67,7 @@ def stall_report(rollout: Rollout) -> str:
 
 
 def describe_data(rollout: Rollout) -> str:
-    """Describe the data of a rollout that has stalled on it, and name the copy that has the right data."""
+    """Say in what state a stalled rollout has left the data, and name the snapshot that is to be restored."""
     if rollout.is_stuck_one_way:
         return "its data belongs to another version"
     is_touched = rollout.data is DataState.RESTORING and rollout.restore.how is not Failed.UNTOUCHED

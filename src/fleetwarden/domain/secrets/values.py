@@ -235,7 +235,7 @@ def _decode_base64(value: str) -> str:
 
 
 def _secret_candidates(name: str, value: str) -> Iterator[str]:
-    """Yield the value unless it is ordinary, and the parts that a program may extract from it."""
+    """Yield what may be a secret in a variable: its whole value, and parts such as the password in a URL."""
     if value.startswith("/") and _PATH_NAME.search(name) and not _LONG_RUN.search(value):
         return
     passwords = [*_LOGIN.findall(value), *(part for key, part in _fields(value) if is_secret_name(key))]

@@ -31,8 +31,8 @@ class Answer(ClosedBody):
 def answer_approval(caller: AnyCaller, plane: Plane, body: Annotated[Answer, json_body(Answer)]) -> Response:
     """Vote `approved` or `denied`. Returns `noted` while more votes are needed.
 
-    Body: `{job_id, decision, reason?, always?}`. With `always`, the approval of an update also answers for later ones
-    about the data that it names as having no copy. Role: approver.
+    Body: `{job_id, decision, reason?, always?}`. With `always`, later updates of the service no longer require approval
+    for the data that gets no copy in this one. Role: approver.
     """
     if body.always and body.decision == "approved":
         return answer(plane.approving.grant_always(caller, body.job_id, reason=body.reason))

@@ -15,7 +15,10 @@ GROUPS_SHOWN = 10
 
 
 class GrantClaims:
-    """Userinfo is requested at most once. Each method raises SignInRefused or Retryable."""
+    """The claims about a person who signs in: those of the ID token, or else of the userinfo endpoint.
+
+    Userinfo is requested at most once. Each method raises SignInRefused or Retryable.
+    """
 
     def __init__(self, client: Client, spec: ProviderSpec, grant: Grant, subject: str) -> None:
         self._client, self._spec, self._grant, self._subject = client, spec, grant, subject

@@ -76,10 +76,10 @@ Bools = NDArray[np.bool_]
 
 
 def merge_old(starts: list[Micros], times: list[Micros], now: Micros, join: Callable[[int], None]) -> None:
-    """Merge adjacent entries that together span at most 1/GRAIN of their age. The newest is never merged.
+    """Bound the size of a window's history by merging its older entries.
 
-    `starts` and `times` (ascending) are each entry's first and last tick; the last dates it. `join` merges an entry
-    with the next in the caller's columns.
+    Two adjacent entries merge if they span at most 1/GRAIN of their age, and the newest never does. `starts` and
+    `times` have each entry's first and last tick, in ascending order. `join` merges an entry's values with the next.
     """
     if len(times) < GRAIN or len(times) % MERGE_EVERY:  # amortised as the list grows
         return

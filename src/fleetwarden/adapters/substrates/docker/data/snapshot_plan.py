@@ -206,7 +206,7 @@ class SnapshotPlan:
         return JobState.ENDED if known is not None and known.keys() <= facts.host.by_id.keys() else JobState.ABSENT
 
     def examine(self) -> str:
-        """Make that probe, which is slow."""
+        """Examine the data that an update may change, and store the findings. This is slow, and reports no text."""
         found: Mapping[str, Examination] = {}
         try:
             found = examination.examined(self._endpoint, replace(self._facts, examined={}), self._key)

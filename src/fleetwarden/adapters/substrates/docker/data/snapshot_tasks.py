@@ -355,7 +355,7 @@ class SnapshotTasks:
         return target if self._deploys else next(others, self._own.revision)
 
     def _to_lock(self) -> tuple[str, ...]:
-        """Return the stopped writers of its application and Compose project, which a lock keeps from starting."""
+        """Return the stopped containers of the application or project that can write to the data, and lack a lock."""
         project = {each.id for found in self._endpoint.project_of(self._own).values() for each in found}
         stopped = (each for each in self._writers(stopped_too=True) if not (each.alive or each.locked))
         return tuple(each.id for each in stopped if each.id in project or self._is_member(each))

@@ -140,7 +140,8 @@ class FolderWatch:
 def _without_listing(before: KnownFolder, run: Micros) -> KnownFolder:
     """Return a folder's record for a run in which the folder could not be listed.
 
-    Known files are kept for a later comparison. Without any, only the check before the start is evidence.
+    `run` is the time of that run's start. Known files are kept for a later comparison. If no file is known, the folder
+    counts as new only if it was suspected before this start.
     """
     if run <= before.run:
         return before

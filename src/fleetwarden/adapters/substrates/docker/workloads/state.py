@@ -78,7 +78,7 @@ class History(msgspec.Struct, frozen=True, omit_defaults=True):
     def restarts(self, container: Container) -> int:
         """Return how often in a row the restart policy has restarted the container.
 
-        The engine forgets its own count when it restarts.
+        A restart of the engine resets the engine's count, so the recorded starts that nobody requested count too.
         """
         recent = self.starts and container.started_at - self.starts[0] - self.runs[0] < SHORT_RUN
         if not (recent and container.state == "running" and container.restart_policy in ("always", "unless-stopped")):
