@@ -116,7 +116,7 @@ def test_status_warns_about_dry_run_and_disabled_controllers(folder: Path) -> No
     warnings = "\n".join(plane.fleet.warnings())
     web = plane.fleet.service(local_admin(), "web")
     plane.stop()
-    assert web["scaling_warning"].startswith("fleet.yml:3: the scaling block has no effect")
+    assert web["scaling_warning"].startswith("fleet.yml:3: web is not autoscaled")
     assert "nothing will change, except that external actions" in warnings
     assert "the reconciler is off: nothing is proposed, but approved actions are executed" in warnings
 

@@ -241,7 +241,7 @@ def test_a_reconciler_that_is_off_and_a_scaling_block_that_nothing_consumes_are_
     told = world.run("status").out
     assert "reconciler off" in told.splitlines()[0]
     assert "! the reconciler is off: nothing is proposed" in told
-    assert "! fleet.yml:3: the scaling block has no effect" in told
+    assert "! fleet.yml:3: web is not autoscaled" in told
 
 
 REGISTRY_WITH_SCALING = """\

@@ -87,6 +87,8 @@ def test_protect_data_in_updates(home):
     with transcript("docs/how-to/protect-data-in-updates.md", home.world.shell, home.local) as page:
         home.run(notes=yaml.safe_load(page.block("labels:"))["labels"])
         home.manage()
+        page.run("snapshots list")
+        home.images.push("notes", "latest", "1.1")
         page.run()
 
 

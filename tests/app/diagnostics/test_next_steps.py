@@ -122,7 +122,7 @@ def test_a_pending_scale_approval_is_reported_at_every_tick(world: ApprovingPlan
 
 def test_explain_and_doctor_say_that_the_autoscaler_is_off(world: ApprovingPlane) -> None:
     world.up(SCALED)
-    assert "the autoscaler is off (FLEET_AUTOSCALER=1)" in world.explained()["notes"][0]
+    assert "the autoscaler is off (fleetwarden docs scale-on-load)" in world.explained()["notes"][0]
     assert world.findings() == ["web has a scaling block, but the autoscaler is off"]
 
 

@@ -70,7 +70,7 @@ class ScalingViews:
             return
         if not self.on:
             owner = "" if block.controller_mode == NATIVE else f"; {block.controller_mode} manages its replica count"
-            warning = "the scaling block has no effect: the autoscaler is off (FLEET_AUTOSCALER=1)"
+            warning = f"{service.name} is not autoscaled: the autoscaler is off (fleetwarden docs scale-on-load)"
             item["scaling_warning"] = f"{service.source}: {warning}{owner}"
             return
         scaling = item["scaling"] = self.of(service.name, stored)

@@ -21,6 +21,7 @@ def docs(
     for folder in ("how-to", "explanation"):
         pages |= {f"{folder}/{file.stem}": file for file in sorted(manual.glob(f"{folder}/*.md"))}
     names, name = [*pages, help_entries.PAGE], page.removesuffix(".md").replace(".", "-")
+    name = next((each for each in (name, f"how-to/{name}", f"explanation/{name}") if each in pages), name)
     if not page:
         typer.echo("\n".join(names))
     elif name in pages:
