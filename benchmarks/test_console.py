@@ -125,7 +125,8 @@ def read_from_file(site, folder):
     def read_logs(_, query):
         for replica in (InstanceEvidence(id=str(number), status="alive") for number in range(10)):
             found, _ = tail(path, query.lines_max + 1, LOG_BYTES_MAX)
-            yield RawLog(replica=replica, lines=found, env={"DB_PASSWORD": "u7Hq2LmX9pZk3jW8"})
+            texts, positions = [each.text for each in found], [each.position for each in found]
+            yield RawLog(replica=replica, lines=texts, positions=positions, env={"DB_PASSWORD": "u7Hq2LmX9pZk3jW8"})
 
     site.substrate.boot("s7", 10)
     site.run(2, passes=("fleet_reconciler",))
