@@ -98,12 +98,7 @@ class Explainer:
             "evidence": _evidence_items(seen, decision or last),
             "verdict": ruling.verdict.value,
             "reason": ruling.reason,
-            "proposed": {
-                "kind": str(request.kind),
-                "params": dict(request.params),
-                "reason": purpose_of(request),
-                "impact": summary_of(request),
-            },
+            "proposed": _proposal_view(request),
             "decision": self._decision_with_rule(decision or last),
             "now": {
                 "code": ruling.code,
@@ -226,6 +221,15 @@ def _decision(decision: ActionDecision) -> serializers.Item:
     full = dict(serializers.decision(decision))
     kept = ("id", "at", "kind", "params", "verdict", "code", "rule", "numbers", "reason", "approval_id", "action_id")
     return {**{key: full[key] for key in kept}, "source": decision.rule_source, "policy_digest": decision.policy_digest}
+
+
+def _proposal_view(request: ActionRequest) -> dict[str, JsonValue]:
+    return {
+        "kind": str(request.kind),
+        "params": dict(request.params),
+        "reason": purpose_of(request),
+        "impact": summary_of(request),
+    }
 
 
 def _limits(ruling: Ruling) -> list[JsonValue]:
