@@ -61,6 +61,7 @@ WITHOUT_INPUT = {
         "/services",
         "/status",
         "/tokens",
+        "/unprotected",
         "/updates",
     )
 } | {("post", "/policy/suggestions"), ("post", "/updates/check")}
