@@ -291,7 +291,7 @@ def test_a_missing_image_changes_nothing(bench, rig):
 )
 def test_a_service_that_cannot_have_a_second_replica_is_not_scaled(bench, rig, proxy, fields, message):
     compose(rig, "up", "--detach", **fields)
-    service = bench.service(replicas=2)
+    service = bench.service(replicas=2, watch={"port": False})  # the probe of a published port creates a container
     call = bench.call(Kind.SCALE, service, replicas=2)
     assert message in bench.actuator.refusal(call.request, service)
     assert message in bench.provider.diagnose([service], bench.environment)[0]
