@@ -258,6 +258,9 @@ def version_named(name: str, names: Names, restorable: Collection[str] = ()) -> 
     exact = next((each for each in (name, *versions) if each in restorable), None)
     if exact:
         return exact
+    typed = [each for each in restorable if each.endswith(f"/{name}") and ":" in name]  # without its registry or owner
+    if len(typed) == 1:
+        return typed[0]
     for version in versions:
         has_digest = abbreviated(version) != version
         if has_digest or version.endswith(f":{name}"):
