@@ -159,7 +159,8 @@ def test_the_page_for_an_old_version_that_fails_on_data_without_a_copy_quotes_bo
         for words in ("error of build 2", "error of build 1", "had no copy"):
             assert words in body(world), body(world)
         assert ("equalled" in body(world), body(world).count("had no copy")) == (False, 1), body(world)
-        assert heard(world, 900)[-1][1].startswith("web is up, but 2.0 failed")
+        priority, title = heard(world, 900)[-1]
+        assert (priority, title.startswith("web is up, but 2.0 failed")) == ("normal", True), title
 
 
 def test_an_outage_of_a_registry_is_one_message():

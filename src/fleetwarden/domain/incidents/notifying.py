@@ -161,7 +161,13 @@ def _new_step(case: _Notified) -> str:
         return ""
     # A person who has heard that the plane is at work does not expect to be needed.
     is_first_approval = case.incident.steps[0].verb is Verb.GRANT and not case.incident.notified_of
-    return _update(case, GATHER if is_first_approval else UPDATE_AFTER)
+    severity = _update(case, GATHER if is_first_approval else UPDATE_AFTER)
+    return ERROR if severity and _serves_on_its_data_again(case.incident) else severity  # a recovery wakes nobody
+
+
+def _serves_on_its_data_again(incident: Incident) -> bool:
+    """Whether the earlier revision serves, which the last notification reported as failing on migrated data."""
+    return incident.steps[0].ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT)
 
 
 def _found_down(case: _Notified) -> str:
@@ -211,7 +217,7 @@ def _has_new_step(incident: Incident, group: Group) -> bool:
             return bool(group.storms)
         case _ if step.ref == DOES_NOT_FIT and incident.relapsed:  # an update would forestall the new outage's page
             return False
-        case _ if step.ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT):
+        case _ if _serves_on_its_data_again(incident):
             return any(fault.has_served_on_data for fault in group.faults)  # a crash loop serves for moments too
         case _:
             return True
