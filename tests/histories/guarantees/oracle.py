@@ -865,12 +865,13 @@ class Oracle:
             name, text = page["service"], page["summary"]
             own = [each for each in actions if each["target"] == name and _time(each["at"]) < at]
             last = max(own, key=lambda each: each["at"], default={})
-            if last.get("state") != "failed" or "was restored" not in last["detail"] or _time(last["finished_at"]) > at:
+            has_reverted = last.get("state") == "failed" and re.search("was restored|run again", last["detail"])
+            if not has_reverted or _time(last["finished_at"]) > at:
                 continue
             hidden = last["kind"] == "rollback_service" and "There is no good version" in page["text"]
             self._require(not hidden, "bad_step", name, f"is silent on its failed rollback: {text}")
             tag = last["params"].get("version", "?").rpartition(":")[2] if last["kind"] == "deploy_service" else "?"
-            blamed = f"{tag} failed, 0 of 1 ready. It has not been seen ready" in page["text"]
+            blamed = re.search(rf"{re.escape(tag)} failed, 0 of 1 ready\. It (has not been|is starting)", page["text"])
             self._require(not blamed, "stale_cause", name, f"takes the restored revision for the failed one: {text}")
 
     def _check_causes(self):

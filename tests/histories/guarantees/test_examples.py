@@ -148,6 +148,15 @@ def test_a_release_that_outlasts_its_allowance_waits_for_a_person():
     assert (result.stopped_after_s, len(result.pages)) == ([], 1)
 
 
+def accept_data_without_copy(world, *names):
+    """The incident of a failed release stays open until a person accepts the database, which had no copy."""
+    [incident] = world.get("/incidents?state=open")["items"]
+    assert "The server db had no copy" in incident["progress"]
+    for name in names:
+        world.command("rollout", "accept", name)
+    world.wait(60)
+
+
 @pytest.mark.parametrize("command", [("rollout", "abort", "web"), ("rollback", "web")])
 def test_a_person_can_take_a_release_back_within_its_allowance(command):
     with SimulatedWorld(story := single(COMPOSE, APP, (3, "release", 0, "mute"))) as world:
@@ -156,6 +165,8 @@ def test_a_person_can_take_a_release_back_within_its_allowance(command):
         assert world.command(*command)[0] == 0
         world.wait(600)
         assert [(run.build.number, run.ready) for run in world.runs("web")] == [(1, True)]
+        if "abort" in command:
+            accept_data_without_copy(world, "web")
         assert world.get("/incidents?state=open")["items"] == []
 
 

@@ -335,7 +335,7 @@ PLANTED = [
     (a_scale_that_keeps_failing_is_resolved, "restless", 3),
     (a_promotion_is_offered_without_the_folder, "bad_step", 5),
     (a_failed_rollback_is_not_mentioned, "bad_step", 0),
-    (a_restored_revision_is_taken_for_the_failed_one, "stale_cause", 1),
+    (a_restored_revision_is_taken_for_the_failed_one, "stale_cause", 5),
     (one_page_stands_for_every_outage_of_its_incident, "silent_outage", 0),
     (an_outage_needs_a_failed_replica, "silent_outage", 27),
     (a_page_names_only_the_root_cause, "silent_outage", 42),

@@ -244,7 +244,11 @@ def test_a_version_has_its_name_before_the_first_update_and_after_compose_up(mon
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize(("labelled", "old", "new"), [(True, "1.0", "2.0"), (False, "latest@c1", "latest@")])
+@pytest.mark.parametrize(
+    ("labelled", "old", "new"),
+    [(True, "1.0", "2.0"), (False, r"latest \(as of [\d-]+\)", r"latest \(as of [\d :-]+ UTC\)")],
+    ids=["with labels", "without"],
+)
 def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old, new):
     def create(engine, name, body, query, original=Compose.post_containers_create):
         version = engine.registry.image("", engine.image_id(body["Image"])).version
@@ -256,7 +260,7 @@ def test_images_under_one_tag_have_names_of_their_own(monkeypatch, labelled, old
         world.managed.registry.available = False  # so only the containers have labels
         page = message(world, "Approve the rollback")
         assert re.match(rf"web {new}\w* failed.* rollback to (web:)?{old}", page["text"]), page
-        assert world.command("rollout", "status", "web")[1].startswith(f"web {new}")
+        assert re.match(f"web {new}", world.command("rollout", "status", "web")[1])
         assert world.command(*(["rollback", "web", old] if labelled else page["command"].split()[1:]))[0] == 0
         assert re.search(rf"{new}\w* failed and (web:)?{old}\w* runs again", message(world, "Resolved")["text"])
         assert re.search(rf"{old}\w* Running .*{new}\w* Released by another", user.open("/services/web"), re.DOTALL)

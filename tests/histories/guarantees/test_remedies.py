@@ -8,7 +8,7 @@ from fleetwarden.app.auth.identity import local_admin
 from fleetwarden.app.events.operations import Delivery
 from tests.histories.guarantees.history import History
 from tests.histories.guarantees.simulated.world import SimulatedWorld
-from tests.histories.guarantees.test_examples import application
+from tests.histories.guarantees.test_examples import accept_data_without_copy, application
 from tests.remedies import playbooks
 
 pytestmark = pytest.mark.deep
@@ -43,6 +43,7 @@ def test_the_rollback_for_an_alert_about_one_member_takes_back_all(member, snaps
         world.wait(600)
         assert (builds(), world.get("/approvals?state=pending")["items"]) == ([1, 1], [])
         assert world.get("/events/E-1")["remediation_status"] == "succeeded"
+        accept_data_without_copy(world, member)
         assert world.get("/incidents?state=open")["items"] == []
         rollbacks = world.get("/actions?kind=rollback_service")["items"]
         assert sum("snapshot" in each["params"] for each in rollbacks) == snapshot

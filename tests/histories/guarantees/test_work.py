@@ -51,7 +51,8 @@ def test_a_server_that_streams_is_updated_afterwards(platform, shape):
         [update] = world.get("/updates")["items"]
         assert (update["state"], builds(world, "media"), world.interruptions) == ("held", {1}, [])
         assert texts(world).count("fleetwarden updates deploy media") == 1
-        assert "for the work of shop-media-1" in world.get("/services/media")["reason"]
+        replica = "media.1" if platform == SWARM else "shop-media-1"
+        assert f"for the work of {replica}" in world.get("/services/media")["reason"]
         world.wait(200)
         assert builds(world, "media") == {2}
 

@@ -34,3 +34,10 @@
     - {name: proxy, needs: web}
   events:
     - {at: 3, kind: release, service: web, value: crash}
+5:
+  platform: compose
+  shapes:
+    - {name: web, volume: true, released_by: hand, rollout: [[snapshot, [/data]]]}
+  events:
+    - {at: 3, kind: release, service: web, value: crash}
+    - {at: 62, kind: recovery, service: web, value: 600}
