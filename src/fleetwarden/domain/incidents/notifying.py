@@ -166,7 +166,7 @@ def _new_step(case: _Notified) -> str:
 
 
 def _serves_on_its_data_again(incident: Incident) -> bool:
-    """Whether the earlier revision serves, which the last notification reported as failing on migrated data."""
+    """Whether the earlier revision serves again, after a notification said that it fails on migrated data."""
     return incident.steps[0].ref == MAY_NOT_FIT and incident.notified_of.endswith(DOES_NOT_FIT)
 
 
