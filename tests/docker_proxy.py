@@ -19,13 +19,16 @@ def is_write(method, path):
 
 def whole_request(data, client):
     """Read the rest of a request. A response before that would let its body arrive together with the next request."""
-    while True:
-        head, blank, body = data.partition(b"\r\n\r\n")
-        if blank and len(body) >= int(found[1] if (found := LENGTH.search(head)) else 0):
-            return data
+    data = bytearray(data)
+    while (head_end := data.find(b"\r\n\r\n")) < 0 or len(data) < head_end + 4 + body_length(data[:head_end]):
         if not (more := client.recv(1 << 20)):
             raise ConnectionResetError
         data += more
+    return data
+
+
+def body_length(head):
+    return int(found[1]) if (found := LENGTH.search(head)) else 0
 
 
 class Relay(socketserver.BaseRequestHandler):

@@ -7,11 +7,14 @@ import subprocess
 import sys
 import tempfile
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+lazy from docker import APIClient
 
 from fleetwarden.adapters.substrates.docker.client.engine import Engine
 from fleetwarden.adapters.substrates.docker.client.helper_containers import helper_image
@@ -55,12 +58,28 @@ IMAGE, NEXT_IMAGE = "localhost/busybox:1", "localhost/busybox:2"
 # The image writes index.html when it starts: deleting the file breaks the service until the next restart.
 # /tmp/broken survives a restart.
 PROBE = "test ! -e /tmp/broken && timeout 20 wget -qO- http://127.0.0.1:8080/"
+# Each check costs the engine an exec. Docker 25 and later wait 5 s for the first, unless `start_interval` is given.
+HEALTH_TIMINGS = {"interval": "1s", "retries": 2, "start_period": "3s"}
+if CONFIGURATION.engine not in ("system", "podman"):
+    HEALTH_TIMINGS["start_interval"] = "500ms"
 
 _NOT_IN_PODMAN = {"Swarm": r"docker (service|stack|swarm|node|secret|config) ", "daemon to stop": "^stop-engine"}
 
 
 def not_on_podman(reason):
     return pytest.mark.skipif(PODMAN, reason=f"Podman {reason}")
+
+
+def _skip_what_podman_lacks(*words):
+    for feature, pattern in _NOT_IN_PODMAN.items():
+        if PODMAN and re.search(pattern, " ".join(map(str, words))):
+            pytest.skip(f"Podman has no {feature}")
+
+
+def _checked_output(command, env, stdin):
+    done = subprocess.run(command, env=env, input=stdin, capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == 0, (command, done.stdout, done.stderr)
+    return done.stdout.strip()
 
 
 def code_blocks(page):
@@ -76,15 +95,10 @@ class Rig:
         self.client = {"DOCKER_CONFIG": f"{folder}/state/client"}  # where the docker CLI finds Compose
 
     def script(self, verb, *words, stdin="", script=SCRIPT):
-        for feature, pattern in _NOT_IN_PODMAN.items():
-            if PODMAN and re.search(pattern, " ".join(map(str, (verb, *words)))):
-                pytest.skip(f"Podman has no {feature}")
+        _skip_what_podman_lacks(verb, *words)
         settings = {f"RIG_{name.upper()}": value for name, value in CONFIGURATION._asdict().items()}
         env = {**os.environ, "RIG_TOOLS": TOOLS, **settings}
-        command = [script, verb, self.folder, *words]
-        done = subprocess.run(command, env=env, input=stdin, capture_output=True, text=True, timeout=600, check=False)
-        assert done.returncode == 0, (words, done.stdout, done.stderr)
-        return done.stdout.strip()
+        return _checked_output([script, verb, self.folder, *words], env, stdin)
 
     def shell(self, lines, folder, **env):
         """Run documented commands in the rig's network."""
@@ -93,7 +107,10 @@ class Rig:
         return self.script("run", "env", "-C", folder, *settings, "bash", "-ec", "\n".join(lines))
 
     def docker(self, *words, stdin=""):
-        return self.script("run", "docker", *words, stdin=stdin)
+        """Run what the script's `run` would, without the dozen processes that the script itself starts."""
+        _skip_what_podman_lacks("docker", *words)
+        in_rig = '. "$0/env"; exec nsenter -t "$(<"$0/state/pid")" -n docker "$@"'
+        return _checked_output(["bash", "-ec", in_rig, self.folder, *words], os.environ, stdin)
 
     @contextmanager
     def compose_version(self, version):
@@ -128,7 +145,7 @@ class Rig:
         project = project or f"p{uuid.uuid4().hex[:8]}"
         web = {"image": IMAGE, "network_mode": "none", "scale": replicas, **fields}
         if probe:
-            web["healthcheck"] = {"test": PROBE, "interval": "500ms", "retries": 2, "start_period": "3s"}
+            web["healthcheck"] = {"test": PROBE, **HEALTH_TIMINGS}
         self.docker("compose", "-p", project, "-f", "-", "up", "--detach", stdin=json.dumps({"services": {"web": web}}))
         names = [f"{project}-web-{number + 1}" for number in range(replicas)]
         if probe:
@@ -224,17 +241,28 @@ class Rig:
         return self.script("run", "sh", "-c", 'docker exec "$0" sh -c "$1" || true', name, command)
 
     def clear(self):
-        self.flush_execs()
-        script = "" if PODMAN else "docker service ls -q | xargs -r docker service rm"
-        script += """
-            docker ps -q --filter status=paused | xargs -r docker unpause
-            docker ps -aq | xargs -r timeout 30 docker rm -f
-            docker ps -aq >&3
-            docker volume ls -q | xargs -r docker volume rm
-            docker network prune -f --filter label=com.docker.compose.project
-            docker network prune -f --filter label=com.docker.stack.namespace
-        """  # A container that Swarm or the engine is still removing keeps its volumes, so the script is then repeated
-        eventually(lambda: not self.script("run", "sh", "-c", f"({script}) 3>&1 >/dev/null; docker ps -aq"))
+        """Remove all but the images. Through the API, since this follows every test and each command costs CPU."""
+        with APIClient(self.address, timeout=30) as api:
+            eventually(lambda: self._try_to_clear(api), "the engine keeps a container or a volume")
+
+    def _try_to_clear(self, api):
+        """Return whether all is gone. A container that Swarm or the engine is still removing keeps its volumes."""
+        try:
+            for service in [] if PODMAN else api.services():
+                api.remove_service(service)
+            if paused := api.containers(filters={"status": "paused"}):
+                self.flush_execs()
+                for container in paused:
+                    api.unpause(container)
+            with ThreadPoolExecutor() as pool:
+                list(pool.map(partial(api.remove_container, force=True), api.containers(all=True)))
+            for volume in api.volumes()["Volumes"] or []:
+                api.remove_volume(volume["Name"])
+            for label in ("com.docker.compose.project", "com.docker.stack.namespace"):
+                api.prune_networks({"label": label})
+            return not api.containers(all=True)
+        except OSError:  # every error of the client is one
+            return False
 
 
 @contextmanager

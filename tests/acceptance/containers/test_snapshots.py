@@ -15,7 +15,7 @@ from tests.acceptance.containers.test_updates import (
     registry,  # noqa: F401 (a fixture)
 )
 from tests.docker_proxy import proxy_to
-from tests.docker_rig import IMAGE, PODMAN, not_on_podman
+from tests.docker_rig import HEALTH_TIMINGS, IMAGE, PODMAN, not_on_podman
 from tests.live.recovery.waiting import wait_for
 from tests.registries import SERVES
 
@@ -30,7 +30,7 @@ SQLITE = """/usr/bin/python3 -c "import os, sqlite3, sys
 db = sqlite3.connect('/data/notes.db', isolation_level=None)
 print([db.execute(each).fetchall() for each in sys.argv[1:]][-1], flush=True)
 os._exit(0)" """
-HEALTH = {"test": "wget -qO- http://127.0.0.1:8080/", "interval": "500ms", "retries": 2, "start_period": "3s"}
+HEALTH = {"test": "wget -qO- http://127.0.0.1:8080/", **HEALTH_TIMINGS}
 
 
 class Notes:
@@ -96,7 +96,7 @@ class Notes:
         return finished(self.world, f"{kind}_service")
 
     def copies(self):
-        return self.world.json("snapshots", "list", "shop-web")["items"]
+        return self.world.ask("/services/shop-web/snapshots")["items"]
 
     def running(self):
         names = self.rig.names()

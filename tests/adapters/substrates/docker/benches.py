@@ -14,6 +14,7 @@ class DockerBench(Bench):
 
     def __init__(self, folder, rig, address=None, **environment):
         self.rig = rig
+        rig.helper_image()  # or its import would count against the deadline of whichever action comes first
         environment = {"DOCKER_HOST": address or rig.address, **rig.client, **environment}
         super().__init__(DockerProvider(), folder, environment=environment)
 
