@@ -62,6 +62,7 @@ def test_a_release_that_passes_its_health_check_and_answers_500_fails(host, shop
     assert ["answers with HTTP 500" in each.reason for each in watches if each.status is WatchStatus.FAILED] == [True]
 
 
+@pytest.mark.deep
 def test_a_database_that_no_longer_listens_on_its_port_fails(host, shop, monkeypatch):
     monkeypatch.setattr(port_requests, "may_speak_http", lambda *_: False)
     (host.folder / "shop.py").write_text(SHOP.replace("port), Shop", 'port if release == "2" else 0), Shop'))
@@ -73,6 +74,7 @@ def test_a_database_that_no_longer_listens_on_its_port_fails(host, shop, monkeyp
     host.settles_at("2 shop")
 
 
+@pytest.mark.deep
 def test_a_hung_server_without_a_health_check_pages_and_is_not_restarted(host, shop):
     def incidents():
         host.plane.tick("service_faults")

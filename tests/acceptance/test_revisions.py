@@ -403,6 +403,7 @@ def test_an_edited_revision_of_a_quarantined_version_is_deployed(host):
     assert host.propose("deploy", version="2") == "deny"
 
 
+@pytest.mark.deep
 def test_a_failed_revision_does_not_use_up_the_restarts_of_the_good_one(host):
     host.policy(
         "kind: restart_service, tier: auto, rate_limit: {max: 2, window_s: 3600}",  # a third would wait five minutes

@@ -69,7 +69,7 @@ def test_a_function_stays_below_70_lines_of_code() -> None:
     long = {}
     for path in modules():
         for node in ast.walk(parsed(path)):
-            if isinstance(node, type_of_function):
+            if isinstance(node, type_of_function) and node.end_lineno - node.lineno >= FUNCTION_LINES_MAX:
                 size = sum(1 for number in code_lines(path) if node.lineno <= number <= (node.end_lineno or 0))
                 if size > FUNCTION_LINES_MAX:
                     long[f"{name_of(path)}:{node.lineno} {node.name}"] = size

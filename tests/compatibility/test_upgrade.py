@@ -73,8 +73,8 @@ WITH_POSTGRESQL = pytest.mark.needs("postgresql")  # in CI, the oldest release p
     [
         *(pytest.param(each, "sqlite", marks=pytest.mark.deep) for each in EARLIER),  # CI opens their recorded stores
         (LATEST, "sqlite"),
-        *(pytest.param(each, "postgresql", marks=WITH_POSTGRESQL) for each in (EARLIER[0], LATEST)),
-        *(pytest.param(each, "postgresql", marks=[WITH_POSTGRESQL, pytest.mark.deep]) for each in EARLIER[1:]),
+        pytest.param(LATEST, "postgresql", marks=WITH_POSTGRESQL),
+        *(pytest.param(each, "postgresql", marks=[WITH_POSTGRESQL, pytest.mark.deep]) for each in EARLIER),
     ],
 )
 def test_replicas_keep_running_the_outcome_is_settled_and_the_approval_holds(

@@ -16,6 +16,7 @@ def explain(world, *words):
     return " ".join(ran.out.split())
 
 
+@pytest.mark.deep
 def test_implied_kinds_and_freezes_count_and_a_missing_plane_is_named(world):
     world.write("policy.yml", POLICY)
     assert "No plane answers" in explain(world, "scale", "web", "--param", "replicas=0")

@@ -28,6 +28,7 @@ def fleet(tmp_path):
         made.stop()
 
 
+@pytest.mark.deep
 def test_an_update_is_read_skipped_deployed_and_paused_on_a_phone(fleet):
     fleet.start("gitea", "database", entries={"database": {"follow": {"track": "digest", "notify_only": True}}})
     for version, broken in (("1.25.4", False), ("1.25.5", True), ("1.25.6", False)):

@@ -104,6 +104,7 @@ def test_the_swarm_example_scales_on_load_and_reports_a_stack_deploy_as_drift(wo
     eventually(lambda: rig.inspect(".Spec.Mode.Replicated.Replicas", "jobs_worker") == ["3"])
 
 
+@pytest.mark.deep
 def test_a_selected_container_keeps_its_name_when_a_compose_service_proposes_the_same(world, rig):
     rig.docker("run", "--detach", "--network=none", "--name=shop-web", "--label=fw=true", IMAGE)
     world.write("fleet.yml", "version: 1\ndiscover: [{from: docker, selector: fw=true}]\n")

@@ -157,6 +157,7 @@ def test_a_shared_variable_is_written_back_once_every_member_has_gone_back(world
     assert (rig.version("photos-server-1"), rig.version("photos-ml-1")) == ("2.7.4", "2.7.4")
 
 
+@pytest.mark.deep
 def test_a_digest_in_the_file_holds_a_service_with_a_follow_label(world, rig, registry, tmp_path):
     compose(rig, tmp_path, f"{registry.shop}:9@{registry.push('shop', '9', '9.0')}")
     registry.push("shop", "9", "9.1")

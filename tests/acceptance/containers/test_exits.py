@@ -23,6 +23,7 @@ def manage(world, rig, containers, **env):
     world.wait_until_up(*containers)
 
 
+@pytest.mark.deep
 def test_an_engine_restart_is_neither_an_operators_stop_nor_a_storm(world, rig):
     running = {"web": [], "db": [], "reloaded": ["--restart=unless-stopped"]}
     manage(world, rig, {**running, "stopped": []})

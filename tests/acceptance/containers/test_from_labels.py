@@ -207,6 +207,7 @@ def test_swarm_services_are_selected_by_their_labels(bare, rig):
     assert (names(bare), "since FLEET_AUTO lacks heal: api" in plane.text) == ({"api"}, True)
 
 
+@pytest.mark.deep
 def test_init_keeps_the_labels_that_it_finds(bare, rig):
     rig.compose("a", replicas=1, probe=False, labels={"fleetwarden.follow": "digest"})
     rig.compose("b", replicas=1, probe=False)

@@ -75,9 +75,8 @@ def test_a_release_that_serves_passes(rig, deploy, command):
 @pytest.mark.parametrize(
     "fault",
     [
-        "never listens",
         "redirects to a 500",
-        *(pytest.param(each, marks=pytest.mark.deep) for each in ("dies", "hangs", "answers 500")),
+        *(pytest.param(each, marks=pytest.mark.deep) for each in ("never listens", "dies", "hangs", "answers 500")),
     ],
 )
 def test_a_release_that_runs_without_serving_is_taken_back(world, rig, deploy, fault):

@@ -192,6 +192,7 @@ def test_a_handover_keeps_the_count_and_ends_when_the_registry_changes(plane, ku
     assert kube.replicas() == 2
 
 
+@pytest.mark.deep
 def test_a_declared_image_replaces_a_failing_one_without_a_restart(plane, kube):
     kube.create(replicas=1, container={"image": BAD, **PROBED}, wait=False)
     plane.declare({"name": "web", "version": V2, "kubernetes": kube.block()})

@@ -124,6 +124,7 @@ def test_a_release_into_a_paused_deployment_is_judged_once_it_is_resumed(plane, 
     assert (execution["kind"], kube.image()) == ("rollback_service", V1)
 
 
+@pytest.mark.deep
 def test_a_pod_with_a_sidecar_is_rolled_back_without_a_named_container(plane, kube):
     def images():
         return [each["image"] for each in kube.get()["spec"]["template"]["spec"]["containers"]]

@@ -41,6 +41,7 @@ def test_on_sqlite(tmp_path):
         kill_everything_in_a_deploy(world, world.write, tmp_path)
 
 
+@pytest.mark.deep
 @pytest.mark.needs("postgresql")
 def test_on_postgresql_where_the_lease_covers_the_call(make_hosts, tmp_path):
     hosts = make_hosts()

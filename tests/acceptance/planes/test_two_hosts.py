@@ -129,6 +129,7 @@ def test_down_stops_only_the_local_services_and_the_leader_does_not_restart_them
     assert hosts.done()[2:] == [("stop_service", "far", "succeeded")]
 
 
+@pytest.mark.deep
 def test_a_plane_of_the_same_host_with_another_folder_is_refused(make_hosts: MakeHosts) -> None:
     """It would not find the processes of the first, and start all of them a second time."""
     hosts = make_hosts()

@@ -2,10 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
 from fleetwarden.adapters.substrates.docker.client import helper_containers
 from tests.histories.guarantees.test_quiet import WEB, approve, release, running
 
 
+@pytest.mark.slow
 def test_a_deploy_offers_no_copy_from_before_another_services_failed_release(monkeypatch):
     jobs, environment = [], helper_containers.environment
     monkeypatch.setattr(helper_containers, "environment", lambda name, job: jobs.append(job) or environment(name, job))

@@ -106,6 +106,7 @@ def test_a_bad_update_that_is_undone_is_one_message_after_its_outcome(behaviour)
         assert all(part in body(world) for part in ("the last line", "2.0 will not be tried again"))
 
 
+@pytest.mark.slow
 def test_a_fix_that_overtakes_a_restore_says_that_the_data_was_not_restored():
     with running(story=application(snapshot=True)) as world:
         release(world, "late")
@@ -163,6 +164,7 @@ def test_the_page_for_an_old_version_that_fails_on_data_without_a_copy_quotes_bo
         assert (priority, title.startswith("web is up, but 2.0 failed")) == ("normal", True), title
 
 
+@pytest.mark.deep
 def test_an_outage_of_a_registry_is_one_message():
     with running(*THREE) as world, during(world, "registry_outage"):
         [(_, title)] = heard(world, 3600)
@@ -199,6 +201,7 @@ def test_an_approval_is_one_message_although_it_expires_and_is_requested_again()
         assert heard(world, 60) == [("normal", "web is up. Update to 2.0?")]
 
 
+@pytest.mark.deep
 def test_repairs_are_lines_of_a_report_until_they_are_one_warning():
     with running(WEB) as world:
         for _ in range(5):
@@ -264,6 +267,7 @@ def test_a_rollback_by_a_person_is_not_followed_by_an_offer_of_the_same_version(
         assert heard(world) == [("low", "web is updated to 2.0")]
 
 
+@pytest.mark.deep
 def test_stops_by_hand_are_silent_for_an_hour_and_then_one_message_without_a_command():
     with running(*THREE) as world:
         with during(world, "stop", "web", "queue", "worker"):

@@ -98,6 +98,7 @@ def test_every_remedy_was_allowed_in_many_histories(tmp_path):
     assert [case for case in cases if not counted[case]] == []
 
 
+@pytest.mark.slow
 def test_no_playbook_writes_a_count_that_belongs_to_another_writer_or_to_a_person(sqlite):
     """The owner of the count changes at random, also between a remedy's decision, its grant and its start."""
     world, rng = WithPlaybook(Bench(sqlite.open(), sqlite.clock)), Random(0)

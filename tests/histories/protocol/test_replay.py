@@ -31,7 +31,7 @@ def test_seeds_differ() -> None:
     assert len({run(seed).digest for seed in range(5)}) == 5
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_a_seed_repeats_in_another_process_whatever_its_hashes_are() -> None:
     digests = [
         subprocess.run(

@@ -18,6 +18,7 @@ def heals(scenario, *services):
     scenario.serves("1")
 
 
+@pytest.mark.deep
 def test_a_crash(scenario):
     scenario.start()
     scenario.watches_end()

@@ -76,6 +76,7 @@ def test_hooks_copied_files_and_settings_equal_to_the_old_default_survive(bench,
     assert read(rig, "web-web-1", "/tmp/hooked") == ["1"]
 
 
+@pytest.mark.deep
 def test_a_missing_env_file_of_an_unused_profile_is_no_problem_of_another_service(bench, rig, tmp_path):
     (tmp_path / "web.env").write_text("OWN=kept\n")
     tools = {"image": IMAGE, "profiles": ["tools"], "env_file": ["missing.env"]}
@@ -203,6 +204,7 @@ def test_a_stop_of_a_replaced_replica_is_no_crash_although_its_event_is_late(ben
     assert "stopped or recreated outside" in bench.act(Kind.DEPLOY, bench.service(), version=NEXT_IMAGE).detail
 
 
+@pytest.mark.deep
 def test_a_fixed_address_survives_a_deploy_and_a_rollback(bench, rig, tmp_path):
     web = {"network_mode": None, "networks": {"lan": {"ipv4_address": "10.98.0.77"}}}
     up(rig, tmp_path, web, networks={"lan": {"ipam": {"config": [{"subnet": "10.98.0.0/24"}]}}})
@@ -211,6 +213,7 @@ def test_a_fixed_address_survives_a_deploy_and_a_rollback(bench, rig, tmp_path):
         assert rig.inspect(".NetworkSettings.Networks.web_lan.IPAddress", "web-web-1") == ["10.98.0.77"]
 
 
+@pytest.mark.deep
 def test_a_plane_in_a_container_resolves_the_home_folder_of_the_host(bench, rig, tmp_path, monkeypatch):
     monkeypatch.setattr(compose_files, "own_container_id", lambda: "a" * 64)
     monkeypatch.setattr(compose_files, "_HOME", re.compile(f"{tmp_path}/home/[^/]+"))

@@ -159,6 +159,7 @@ def test_a_container_with_data_in_a_shared_network_is_deployed(bench, rig, netwo
     assert (rig.names(), rig.version("app")) == (["app", "vpn"], "2")
 
 
+@pytest.mark.deep
 @not_on_podman("has no links")
 def test_a_legacy_link_outlasts_deploys(bench, rig):
     db = container(bench, "--network=bridge", name="db")
@@ -169,6 +170,7 @@ def test_a_legacy_link_outlasts_deploys(bench, rig):
     assert rig.docker("exec", "app", "wget", "-qO-", "store:8080") == "1"
 
 
+@pytest.mark.deep
 def test_the_stop_timeout_of_autoheal_shortens_only_a_repair(bench, rig):
     script = "rm -f /tmp/hung; trap 'sleep 2; echo flushed >>/data/log; exit' TERM; sleep 600 & wait"
     probe = ["--health-cmd=test ! -e /tmp/hung", "--health-interval=500ms", "--health-retries=2"]
@@ -182,6 +184,7 @@ def test_the_stop_timeout_of_autoheal_shortens_only_a_repair(bench, rig):
     assert rig.docker("exec", "app", "cat", "/data/log") == "flushed"
 
 
+@pytest.mark.deep
 def test_a_cleared_entrypoint_stays_cleared(bench, rig):
     old, new = (rig.build(f"localhost/entry:{tag}", f'ENV VERSION={tag}\nENTRYPOINT ["false"]') for tag in "12")
     fields = {"image": old, "entrypoint": [""], "command": ["sleep", "600"], "stop_grace_period": "1s"}

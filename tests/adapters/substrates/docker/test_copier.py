@@ -19,7 +19,7 @@ from tests.adapters.substrates.docker.folder_trees import MB, Gardener, Mounts, 
 from tests.conftest import DEPTH
 
 pytestmark = pytest.mark.needs("docker")  # no engine, but what its rig needs too: root and mounts
-SEEDS = range(300 if DEPTH == "full" else 24)
+SEEDS = range(300 if DEPTH == "full" else 12)
 # The test's files are new, and would all be read again. This kernel's timestamps are fine enough to trust them.
 TRUSTING = "sys.modules[Pass.__module__].TIMESTAMP_NS = 0\n"
 KILLED = """

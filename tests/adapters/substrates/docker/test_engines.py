@@ -125,7 +125,7 @@ def test_compose_up_keeps_the_replacements_of_a_multi_platform_image(bench, rig,
 
 
 @pytest.mark.parametrize(
-    "compose", ["", "2.40.1", *(pytest.param(each, marks=pytest.mark.deep) for each in ("2.26.1", "5.1.4"))]
+    "compose", ["", *(pytest.param(each, marks=pytest.mark.deep) for each in ("2.40.1", "2.26.1", "5.1.4"))]
 )
 def test_a_service_with_an_env_file_counts_as_unchanged(bench, rig, tmp_path, compose):
     (tmp_path / "app.env").write_text("A='$1 <é>'\n")
@@ -142,6 +142,7 @@ def test_a_service_with_an_env_file_counts_as_unchanged(bench, rig, tmp_path, co
         assert rig.inspect(".Id", "web-web-1") == before
 
 
+@pytest.mark.deep
 def test_an_edited_env_file_counts_as_a_change_and_a_restart_reports_the_skipped_hook(bench, rig, tmp_path):
     (tmp_path / "app.env").write_text("A=1\n")
     up(rig, tmp_path, {"env_file": "app.env", **HOOKED})
@@ -163,6 +164,7 @@ def test_a_file_that_uses_pwd_counts_as_unchanged(bench, rig, tmp_path, monkeypa
     assert bench.see(bench.service()).unconfirmed == ""
 
 
+@pytest.mark.deep
 def test_a_bind_mount_counts_as_unchanged_after_an_upgrade_of_compose(bench, rig, tmp_path):
     mounts = ["/tmp:/short:ro", {"type": "bind", "source": "/tmp", "target": "/long", "read_only": True}]
     with rig.compose_version("2.40.1"):
@@ -188,7 +190,7 @@ def test_a_manual_stop_is_not_a_failure(bench, rig, verb, script):
     assert (repair(bench, service, replica="app").ok, rig.inspect(".State.Running", "app")) == (False, ["false"])
 
 
-@pytest.mark.parametrize("fault", ["crash", "make_unhealthy"])
+@pytest.mark.parametrize("fault", [pytest.param("crash", marks=pytest.mark.deep), "make_unhealthy"])
 def test_a_failure_triggers_a_pass_and_is_repaired(rig, tmp_path, fault):
     _, [name] = rig.compose("web", replicas=1)
     service, triggered = Service(name="web", spec=DockerSpec(project="web", service="web")), []
@@ -203,6 +205,7 @@ def test_a_failure_triggers_a_pass_and_is_repaired(rig, tmp_path, fault):
     assert rig.answers(name)
 
 
+@pytest.mark.deep
 def test_new_replicas_have_one_revision_and_their_own_host_names(bench, rig, tmp_path):
     up(rig, tmp_path, {"network_mode": None, "volumes": ["/own"], "environment": {"A": "1", "B": "2"}})
     rig.docker("exec", "web-web-1", "sh", "-c", "echo kept >/own/file")
@@ -215,6 +218,7 @@ def test_new_replicas_have_one_revision_and_their_own_host_names(bench, rig, tmp
     assert len({each.definition for each in bench.see(bench.service()).instances}) == 1
 
 
+@pytest.mark.deep
 def test_a_plain_container_follows_every_default_of_the_new_image(bench, rig):
     old = rig.build("localhost/app:old", "ENV A=old B=old C=old D=old")
     new = rig.build("localhost/app:new", "ENV A=new B=new C=new\nWORKDIR /tmp\nSTOPSIGNAL SIGKILL")

@@ -83,6 +83,7 @@ def test_a_database_that_has_shut_down_stays_a_dependency(bench, rig, monkeypatc
     assert (rig.inspect(".State.ExitCode", "web-db-1"), found[1].get("depends_on")) == (["0"], needed)
 
 
+@pytest.mark.deep
 def test_the_retry_limit_of_a_restart_policy_is_respected(bench, rig):
     service = container(bench, "--restart=on-failure:5", script="echo run; exit 1")
     eventually(lambda: bench.see(service).status == "down")
@@ -124,6 +125,7 @@ def test_a_container_that_could_not_join_its_network_again_is_left_running(bench
     assert ("--force-recreate" if owner == "recreated" else "start that first") in outcome.detail
 
 
+@pytest.mark.deep
 def test_a_dependant_that_asks_for_it_is_restarted_after_the_plane_has_restarted_its_dependency(bench, rig):
     quick, needs = {"stop_grace_period": "1s"}, {"db": {"condition": "service_started", "restart": True}}
     stack(rig, "up", "--detach", db=quick, web=quick | {"depends_on": needs}, cron=quick | {"depends_on": ["db"]})

@@ -142,6 +142,7 @@ def test_the_observation_for_a_repair_sees_a_change_without_its_event(passes, ri
     assert {each.name: each.state for each in passes.endpoint.listed} == states
 
 
+@pytest.mark.deep
 def test_rollback_tags_are_checked_hourly_and_after_a_removal(passes, rig):
     def tags():
         return set(rig.docker("images", "--format={{.Tag}}", REPOSITORY).split())

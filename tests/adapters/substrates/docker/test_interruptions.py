@@ -117,6 +117,7 @@ def test_a_reboot_between_the_stop_and_the_start_of_a_deploy_restores_the_servic
     assert (rig.names(), rig.inspect(".HostConfig.RestartPolicy.Name", "web-web-1")) == (["web-web-1"], [policy])
 
 
+@pytest.mark.deep
 def test_a_scale(bench, rig, proxy, volumes):
     for step in (1, 2, 3):  # create, connect, start
         count = step + 1

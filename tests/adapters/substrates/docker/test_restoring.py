@@ -169,6 +169,7 @@ def forget_history(rig, *options):
     eventually(lambda: old not in rig.docker("service", "ps", "--quiet", "web"))
 
 
+@pytest.mark.deep
 def test_a_task_template_that_swarm_has_forgotten_is_restored_after_a_restart_of_the_plane(bench, rig, tmp_path):
     service = swarm(bench, QUICK, "--env=MODE=good", replicas=1)
     good = bench.see(service).template

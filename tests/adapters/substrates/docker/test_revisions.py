@@ -120,6 +120,7 @@ def test_a_rollback_to_a_removed_image_is_refused_before_anything_stops(bench, r
     assert "load or pull that image again" in outcome.detail
 
 
+@pytest.mark.deep
 def test_after_a_halted_deploy_new_replicas_copy_the_stable_revision(bench, rig, proxy):
     rig.docker("tag", IMAGE, TAG)
     rig.compose("web", replicas=2, probe=False, image=TAG)

@@ -81,6 +81,7 @@ def test_compose_up_changes_nothing_after_a_deploy_and_its_rollback(project, tex
     assert project.ids() == project.up()
 
 
+@pytest.mark.deep
 def test_a_write_that_runs_out_of_time_is_made_later_unless_a_rollback_has_followed(project, monkeypatch):
     project.create(BY_VARIABLE)
     monkeypatch.setattr(tag_writer, "WRITE_S", 0)

@@ -67,6 +67,7 @@ def test_a_change_that_races_with_the_write_is_never_overwritten(proxy, bench, k
     assert ([status for status, _ in proxy.writes], kube.replicas()) == ([409], 1)
 
 
+@pytest.mark.deep
 def test_a_conflict_without_a_spec_change_is_planned_again_a_bounded_number_of_times(proxy, bench, kube):
     kube.create(replicas=0)
     serial = count()
@@ -401,6 +402,7 @@ def test_a_throttled_write_is_known_not_to_have_happened(proxy, bench, kube):
         bench.act(Kind.RESTART, bench.declare())
 
 
+@pytest.mark.deep
 def test_helm_conflicts_with_a_count_that_it_sets_but_keeps_one_that_it_omits(bench, kube, tmp_path):
     chart = tmp_path / "chart"
     (chart / "templates").mkdir(parents=True)

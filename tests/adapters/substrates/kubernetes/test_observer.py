@@ -264,6 +264,7 @@ def test_usage_comes_from_the_metrics_api_and_a_missing_sample_is_not_zero(proxy
     assert usage.at == at.timestamp() * 1e6
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("kind", "spec"), [("Deployment", {"strategy": {"type": "Recreate"}}), ("StatefulSet", {})])
 def test_a_rollout_lasts_until_its_last_pod_is_ready(bench, kube, kind, spec):
     kube.create(replicas=1, kind=kind, **spec)

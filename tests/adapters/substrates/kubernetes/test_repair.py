@@ -118,6 +118,7 @@ def test_no_rollout_takes_a_parallel_stateful_set_below_its_quorum(bench, kube):
     assert "at least 2 of 3 pods stay ready" in bench.act(Kind.DEPLOY, service, version=V2).detail
 
 
+@pytest.mark.deep
 def test_an_ordered_stateful_set_is_repaired_from_its_lowest_ordinal(bench, kube):
     kube.create(kind=STATEFUL, container=PROBED)
     service = bench.declare(kind=STATEFUL)
@@ -132,6 +133,7 @@ def test_an_ordered_stateful_set_is_repaired_from_its_lowest_ordinal(bench, kube
     assert seen.observed_at - seen.since >= 240 * SECOND, "most of web-1's wait has been served"
 
 
+@pytest.mark.deep
 def test_a_pod_that_only_a_readiness_gate_holds_is_not_evicted(bench, kube):
     spec = workload_spec("web", 1)
     spec["template"]["spec"]["readinessGates"] = [{"conditionType": "lb.example/registered"}]
@@ -199,6 +201,7 @@ def test_under_on_delete_only_an_operator_evicts_and_the_outage_lasts_until_a_po
     until(lambda: "never ready" in bench.see(service).detail)
 
 
+@pytest.mark.deep
 def test_no_pod_is_evicted_where_its_replacement_could_not_run(proxy, bench, kube):
     kube.create(replicas=1, container=PROBED)
     service, [pod] = bench.declare(), uids(kube)
