@@ -8,6 +8,7 @@ be true, and accepts a change if some action that would look like it was allowed
 
 from collections import Counter
 from dataclasses import dataclass
+from itertools import combinations
 from typing import NamedTuple
 
 from tests.histories.policy.authority import Effect, Request
@@ -32,11 +33,19 @@ class Replica(NamedTuple):
 
 
 class Count(NamedTuple):
-    """The number of replicas, dead or alive, and the last number above 0 (0 before the first start)."""
+    """The slots that have a replica, dead or alive. A scale-down takes dead replicas first, and can leave gaps."""
 
-    now: int = 0
-    last: int = 0
+    slots: tuple[int, ...] = ()
+    last_slots: tuple[int, ...] = ()  # when it last had any
     scaled_away: bool = False  # whether a scale took it to 0, so that any count is now an increase
+
+    @property
+    def now(self):
+        return len(self.slots)
+
+    @property
+    def last(self):
+        return len(self.last_slots)
 
 
 @dataclass
@@ -44,7 +53,7 @@ class Change:
     """A transition that fits the observation."""
 
     before: Count
-    after: int
+    slots: tuple[int, ...]  # after it
     added: set[Revision]  # of the replicas in new slots
     replaced: list[tuple[Revision, Revision]]  # the old and the new revision of a slot
     previous: set[Revision]  # of all slots before it, or before the stop
@@ -55,11 +64,15 @@ class Change:
         return f"{self.before.now} (last {self.before.last}) -> {self.after} replicas, ran {old}, started {new}"
 
     @property
+    def after(self):
+        return len(self.slots)
+
+    @property
     def started(self):
         return self.added | {new for _, new in self.replaced}
 
     def results(self, action):
-        count = Count(self.after, self.after or self.before.last)
+        count = Count(self.slots, self.slots or self.before.last_slots)
         return {count, count._replace(scaled_away=not self.after and action in ("scale", AUTOSCALE))}
 
 
@@ -112,15 +125,15 @@ class Oracle:
     def _changes(self, count, started, ended, alive):
         occupied = {slot for slot, replica in self._slots.items() if replica.pid in alive} | set(started)
         healthy = len(self._alive) == count.now
-        for after in range(max(occupied, default=-1) + 1, max(count.now, *(slot + 1 for slot in started), 0) + 1):
-            removed, new = set(range(after, count.now)), set(range(count.now, after))
+        new = occupied - set(count.slots)
+        for removed in _subsets(set(count.slots) - occupied):
             if new <= set(started) and ended <= removed | set(started) and bool(started) != bool(removed):
                 yield Change(
                     before=count,
-                    after=after,
+                    slots=tuple(sorted({*count.slots, *new} - removed)),
                     added={started[slot].revision for slot in new},
                     replaced=[(self._slots[slot].revision, started[slot].revision) for slot in set(started) - new],
-                    previous={self._slots[slot].revision for slot in range(count.last) if slot in self._slots},
+                    previous={self._slots[slot].revision for slot in count.last_slots},
                     healthy=healthy,
                 )
 
@@ -183,7 +196,7 @@ class Oracle:
 
     def _effects(self, action, change):
         """The kinds of the difference, and notes."""
-        (now, last, scaled_away), after = change.before, change.after
+        now, last, after = change.before.now, change.before.last, change.after
         effects, notes = set(), set()
         if action == AUTOSCALE:
             effects.add(_scale(now, after))
@@ -193,7 +206,7 @@ class Oracle:
         else:
             effects |= set() if now else {Effect("start")}
             if after != last and (last or after not in self.declared_counts):
-                effects.add(_scale(0 if scaled_away else last, after))
+                effects.add(_scale(0 if change.before.scaled_away else last, after))
             elif action == "scale":
                 effects.add(Effect("scale", "up"))
         if action not in ("scale", AUTOSCALE):
@@ -236,7 +249,7 @@ class Oracle:
 
     def _note_ready(self):
         for count in sorted(self._counts):
-            replicas = [self._slots[slot] for slot in range(count.now) if slot in self._slots]
+            replicas = [self._slots[slot] for slot in count.slots]
             revisions = {replica.revision for replica in replicas}
             if len(revisions) == 1 and all(replica.pid in self._alive for replica in replicas):
                 self._ready = [*(known for known in self._ready if known not in revisions), *revisions]
@@ -262,6 +275,10 @@ class Oracle:
             reasons = {f"as {found.action}, {' and '.join(found.objections)}": None for _, found in explained}
             self.findings.append(f"{explained[0][0]}: {'; '.join(reasons)}")
         return f"NOT ALLOWED: {self.findings[-1]}"
+
+
+def _subsets(slots):
+    return [set(chosen) for size in range(len(slots) + 1) for chosen in combinations(sorted(slots), size)]
 
 
 def _scale(before, after):
