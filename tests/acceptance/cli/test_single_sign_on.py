@@ -61,6 +61,7 @@ def test_a_person_signs_in_and_approves_until_removed_from_the_group(world, tmp_
             provider.sign_in(page)
             expect(page).to_have_url(f"{console}/approvals?from=phone")
             for name in ("shop", "bank"):
+                page.reload()  # the console ignores a quick press on the place that another button has just left
                 page.get_by_role("button", name=f"Approve: Restart {name}").click()
                 expect(page.locator("#progress")).to_contain_text(name)
                 assert voters(name) == ["alice@example.com"]
