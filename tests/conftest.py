@@ -33,6 +33,7 @@ _NOT_PORTED_TO_PODMAN = (
 # Their logic is the same on both databases, and the tests of the store cover their queries.
 _ON_POSTGRESQL_ONLY_DEEP = (
     "tests/app/test_clock_steps.py",
+    "tests/controllers/admission/",
     "tests/controllers/autoscaler/",
     "tests/controllers/observation/",
     "tests/controllers/playbooks/",

@@ -30,6 +30,7 @@ print(json.dumps([fleet.clock.now(), [message.key for _, message in sent]]))
 """
 
 
+@pytest.mark.deep
 def test_the_alerts_of_an_incident_and_of_an_invalid_file_resolve_after_the_upgrade(tmp_path, tmp_path_factory):
     fleet, source = OnCall(tmp_path), checkout("661da4a9", tmp_path_factory, "tests")
     environment = {**os.environ, "PYTHONPATH": f"{source / 'src'}{os.pathsep}{source}"}

@@ -23,6 +23,7 @@ def asking(world: Workspace) -> Workspace:
     return world
 
 
+@pytest.mark.deep
 def test_an_approved_action_runs_once_and_a_rejected_one_never(asking: Workspace) -> None:
     plane = asking.up(until="Try:")
     assert "? web  0 of 1 ready" in plane.text
@@ -107,6 +108,7 @@ def test_a_freeze_holds_while_it_lasts_and_is_seen_everywhere(world: Workspace) 
     eventually(lambda: len(world.pids("worker")) == 1)
 
 
+@pytest.mark.deep
 def test_a_fleet_can_be_frozen_before_its_first_plane_and_by_a_file(world: Workspace) -> None:
     assert world.run("freeze", "on", "--reason", "not yet").code == 0
     assert world.data.stat().st_mode & 0o777 == 0o700
@@ -134,6 +136,7 @@ def test_a_service_freeze_covers_only_an_existing_service(world: Workspace) -> N
     assert world.run("freeze", "off", "--service", "web").code == 0
 
 
+@pytest.mark.deep
 def test_status_reports_a_broken_registry_while_the_last_good_one_applies(world: Workspace) -> None:
     world.up(until="Try:")
     world.write("fleet.yml", "services: [")
@@ -141,6 +144,7 @@ def test_status_reports_a_broken_registry_while_the_last_good_one_applies(world:
     eventually(lambda: world.ask("/services/worker/explain")["reason"] == "as declared")
 
 
+@pytest.mark.deep
 def test_a_rotated_secret_expires_at_once_unless_an_overlap_is_requested(world: Workspace) -> None:
     world.up()
     first = world.run("token", "create", "eve", "--role", "viewer").lines[1]
@@ -205,6 +209,7 @@ def test_a_lost_admin_token_is_replaced_by_the_owner_of_the_data_folder(world: W
     assert world.run("status").code == 0
 
 
+@pytest.mark.deep
 def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world: Workspace) -> None:
     secret = "fw_given_by_the_environment_0123456789"
     plane = world.up(FLEET_ADMIN_TOKEN=secret)
@@ -215,6 +220,7 @@ def test_an_admin_token_can_be_given_and_is_then_neither_printed_nor_kept(world:
     assert world.run("status", FLEET_ADMIN_TOKEN=secret).code == 0
 
 
+@pytest.mark.deep
 def test_a_crash_before_the_first_token_is_stored_causes_no_lockout(world: Workspace) -> None:
     world.data.mkdir(mode=0o700)
     (world.data / "admin.token").write_text("fw_kept_right_before_the_crash_0123456789\n")
@@ -258,6 +264,7 @@ def test_an_unreachable_address_is_reported(world: Workspace) -> None:
     assert "no plane answers at http://127.0.0.1:9" in ran.err
 
 
+@pytest.mark.deep
 def test_a_stop_that_waits_for_a_person_keeps_the_plane_up_and_offers_no_refused_grant(world: Workspace) -> None:
     world.write("fleet.yml", ONE)
     world.write("policy.yml", AUTO + '  - {kind: stop_service, target: "*", tier: approval_required}\n')

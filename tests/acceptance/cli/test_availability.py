@@ -56,6 +56,7 @@ def test_a_restart_keeps_two_of_three_replicas_serving_also_if_new_ones_fail(wor
     assert len(before & set(world.pids("web"))) == 2
 
 
+@pytest.mark.deep
 def test_down_stops_dependants_before_their_dependencies(world):
     world.write("run.sh", 'trap "sleep $2; echo $1 >> order; exit" TERM; touch $1.ready; while :; do sleep 0.1; done')
     app = '{name: app, depends_on: [db], process: {command: [sh, run.sh, app, "1"]}}'
@@ -68,6 +69,7 @@ def test_down_stops_dependants_before_their_dependencies(world):
     assert (world.config / "order").read_text().split() == ["app", "db"]
 
 
+@pytest.mark.deep
 def test_down_stops_a_service_that_was_rolled_back_from_its_declared_version(world):
     def declare(version):
         process = {"command": ["sh", "-c", "exec sleep 600", "{version}"], "versions": {"1": {}, "2": {}}}
@@ -88,6 +90,7 @@ def test_down_stops_a_service_that_was_rolled_back_from_its_declared_version(wor
     assert world.pids("web") == []
 
 
+@pytest.mark.deep
 @pytest.mark.needs("nginx")
 def test_nginx_is_restarted_once_after_its_master_is_killed_and_leaves_no_worker(world):
     port = free_ports()
@@ -139,6 +142,7 @@ def test_gunicorn_is_restarted_once_after_its_master_is_killed(world):
         assert (response.status, restarts(world), before & set(world.pids("web"))) == (200, [True], set())
 
 
+@pytest.mark.deep
 def test_a_repair_runs_the_last_definition_and_an_edited_one_is_judged_as_a_deploy(world):
     def ran():
         return (world.config / "ran").read_text().split()
@@ -190,6 +194,7 @@ def test_cpu_and_ram_of_child_processes_drive_scaling_without_a_metrics_server(w
     assert [item["value"] > 100_000 for item in world.ask("/signals")["items"] if item["signal"] == "ram"] == [True]
 
 
+@pytest.mark.deep
 def test_freeze_gets_through_while_idle_connections_fill_every_slot(world):
     port = int(world.up().url.rstrip("/").rpartition(":")[2])
     with contextlib.ExitStack() as idle:
@@ -198,6 +203,7 @@ def test_freeze_gets_through_while_idle_connections_fill_every_slot(world):
         assert world.run("freeze", "on", "--reason", "test").code == 0
 
 
+@pytest.mark.deep
 def test_several_approvals_are_answered_by_one_command(world):
     world.write("policy.yml", "version: 1")
     world.up()

@@ -29,6 +29,7 @@ def test_verbs_act_and_up_prints_them(world):
     assert completed.lines == ["rollback", "rollout"]
 
 
+@pytest.mark.deep
 def test_logs_and_status_follow(world):
     world.write("lines", "first\n")
     world.write("fleet.yml", "services: {web: {process: {command: tail -f lines}}}")
@@ -45,6 +46,7 @@ def test_logs_and_status_follow(world):
     assert status.process.poll() is None
 
 
+@pytest.mark.deep
 def test_a_basic_password_is_a_token_for_events_only(world):
     url = world.up().url + "/api/fleet"
     with httpx2.Client(auth=("any", (world.data / "admin.token").read_text().strip()), timeout=60) as client:

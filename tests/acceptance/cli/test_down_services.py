@@ -54,6 +54,7 @@ def test_stops_that_are_granted_out_of_order_run_in_order_and_are_not_undone(wor
     assert actions(world) == [("stop_service", name) for name in NAMES]
 
 
+@pytest.mark.deep
 def test_a_partial_shutdown_says_what_stopped_and_what_did_not(world):
     start(world, app="forbidden")
     ran = world.run("down", "--services")

@@ -1,5 +1,7 @@
 """`logs`: what replicas wrote last, as a person asks for it at a terminal."""
 
+import pytest
+
 from tests.acceptance.cli.world import Workspace, eventually
 
 REGISTRY = """\
@@ -17,6 +19,7 @@ services:
 """
 
 
+@pytest.mark.deep
 def test_the_last_lines_of_each_replica_are_shown_without_secrets(world: Workspace) -> None:
     world.write("fleet.yml", REGISTRY)
     world.up()

@@ -51,6 +51,7 @@ def test_up_starts_the_fleet_from_nothing_and_says_so(shared: Workspace, plane: 
     assert status.lines[0].endswith("nothing frozen")
 
 
+@pytest.mark.deep
 def test_everything_it_says_to_try_works_as_printed(shared: Workspace, plane: Running) -> None:
     world = shared
     tries = plane.tries()
@@ -127,6 +128,7 @@ def test_a_second_plane_on_the_same_data_is_refused_and_names_the_first(shared: 
     assert plane.url in second.err
 
 
+@pytest.mark.deep
 def test_a_port_in_use_is_refused_before_anything_is_done(world: Workspace) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
@@ -166,6 +168,7 @@ def test_a_second_ctrl_c_does_not_wait(world: Workspace) -> None:
     assert "ended at once" in plane.text
 
 
+@pytest.mark.deep
 def test_a_killed_plane_does_not_block_the_next_start(world: Workspace) -> None:
     plane = world.up(until="Try:")
     before = world.pids("web")
@@ -194,6 +197,7 @@ def test_down_ends_the_plane_and_with_services_also_them(world: Workspace) -> No
     assert sorted(one["target"] for one in stops) == ["web", "worker"]
 
 
+@pytest.mark.deep
 def test_services_that_a_plane_left_are_stopped_without_one(world: Workspace) -> None:
     world.up(until="Try:").ends(signal.SIGTERM)
     assert len(world.pids("web")) == 2
@@ -204,6 +208,7 @@ def test_services_that_a_plane_left_are_stopped_without_one(world: Workspace) ->
     assert world.run("down", "--services").lines[-1] == "nothing runs here"
 
 
+@pytest.mark.deep
 def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world: Workspace) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("POLL_S=0.3", "POLL_S=3600"))
     plane = world.up(until="Try:")
@@ -218,6 +223,7 @@ def test_the_configuration_is_read_again_on_sighup_and_bad_files_are_named(world
     assert told in world.run("status").out
 
 
+@pytest.mark.deep
 def test_a_dry_run_says_would_everywhere(world: Workspace) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("FLEET_ACTUATOR=process\n", ""))
     plane = world.up(until="Try:")
@@ -234,6 +240,7 @@ def test_a_dry_run_says_would_everywhere(world: Workspace) -> None:
     assert plane.text.splitlines()[-1] == "the plane has ended"
 
 
+@pytest.mark.deep
 def test_a_reconciler_that_is_off_and_a_scaling_block_that_nothing_consumes_are_named(world: Workspace) -> None:
     world.write(".env", (world.config / ".env").read_text().replace("FLEET_RECONCILER=true", "FLEET_RECONCILER=false"))
     world.write("fleet.yml", REGISTRY_WITH_SCALING)

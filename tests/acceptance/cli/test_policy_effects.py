@@ -4,6 +4,7 @@ import os
 import signal
 
 import psutil
+import pytest
 
 from tests.acceptance.cli.world import AUTO, eventually
 
@@ -11,6 +12,7 @@ REGISTRY = 'version: 1\nservices: [{name: web, version: "N", process: {versions:
 OLD = ["sleep", "1001"]
 
 
+@pytest.mark.deep
 def test_a_restart_does_not_bring_in_a_version_whose_deploy_is_forbidden(world):
     world.write("policy.yml", AUTO + "  - {kind: deploy_service, target: web, tier: forbidden}\n")
     world.write("fleet.yml", REGISTRY.replace("N", "1"))

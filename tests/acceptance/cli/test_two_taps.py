@@ -56,15 +56,11 @@ def answers(port):
         return False
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("fault", "title", "button"),
     [
-        pytest.param(
-            crash,
-            "shop is down. Approve the restart of replica 0?",
-            "Approve the restart of replica 0",
-            marks=pytest.mark.deep,
-        ),
+        (crash, "shop is down. Approve the restart of replica 0?", "Approve the restart of replica 0"),
         (release, "shop is down: 1.2 failed. Go back to 1.1?", "Approve the rollback to 1.1"),
     ],
     ids=["crash", "bad release"],

@@ -2,6 +2,8 @@
 
 from datetime import UTC, datetime, timedelta
 
+import pytest
+
 from tests.acceptance.cli.world import eventually
 
 REGISTRY = """\
@@ -14,6 +16,7 @@ services:
 """
 
 
+@pytest.mark.deep
 def test_versions_shows_what_a_release_changed_and_logs_are_filtered_by_text_and_time(world):
     now = datetime.now(UTC)
     old = [f"{now - timedelta(hours=2):%FT%TZ} {text}" for text in ["ERROR early"] + ["served"] * 300]

@@ -1,6 +1,6 @@
 """The real plane, killed with SIGKILL at every instrumented step, restarted and audited.
 
-The quick depth covers every kill point at least once, on alternating databases. The full depth covers every kill point
+The quick depth kills once after each step, on alternating databases. The full depth kills before and after each step
 in every scenario, including later occurrences of a step (FLEETWARDEN_CRASH_DATABASES=both: on each database). It also
 runs every scenario without a kill, to check that all its steps are listed.
 """
@@ -43,12 +43,12 @@ def at_every_step_once() -> list[Case]:
 
 
 def at_each_step_once() -> list[Case]:
-    """Each kill point once, in the scenario that has had the fewest so far, on alternating databases."""
+    """One kill after each step, in the scenario that has had the fewest so far, on alternating databases."""
     chosen: list[Case] = []
     deaths: Counter[str] = Counter()
     by_kill: dict[str, list[Scenario]] = {}
     for case in at_every_step():
-        if case.database == KINDS[0]:
+        if case.database == KINDS[0] and case.kill.endswith(".after#1"):
             by_kill.setdefault(case.kill, []).append(case.scenario)
     for number, (kill, candidates) in enumerate(sorted(by_kill.items(), key=lambda item: len(item[1]))):
         scenario = min(candidates, key=lambda one: deaths[one.name])
@@ -141,7 +141,7 @@ def test_a_plane_survives_a_kill_at_every_later_occurrence_of_a_step(
 
 def test_the_quick_depth_covers_every_step_and_both_databases() -> None:
     chosen = at_each_step_once()
-    assert {case.kill for case in chosen} == {case.kill for case in at_every_step()}
+    assert {case.kill for case in chosen} == {case.kill for case in at_every_step() if ".after" in case.kill}
     assert {case.database for case in chosen} == set(KINDS)
     assert {case.scenario.name for case in chosen} == {scenario.name for scenario in SCENARIOS}
 

@@ -24,10 +24,10 @@ DEATHS = (
 
 
 def deaths() -> list[object]:
-    """All on both databases; in the quick depth every second one, on alternating databases."""
+    """All on both databases; in the quick depth every fourth one, on alternating databases."""
     later = pytest.mark.deep
     return [
-        pytest.param(story, kill, kind, marks=[*on(kind), *([] if number % 4 == 2 * place else [later])])
+        pytest.param(story, kill, kind, marks=[*on(kind), *([] if number % 8 == 4 * place else [later])])
         for place, kind in enumerate(KINDS)
         for number, (story, kill) in enumerate(DEATHS)
     ]
@@ -62,7 +62,7 @@ def avenging(world: CrashSite) -> Service:
     return Service("shop", 2, first=f'[ -e "{note}" ] && read pid < "{note}" && rm "{note}" && kill -9 $pid; ')
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 @ON_BOTH_IN_FULL
 def test_up_recovers_from_being_killed_by_a_replica_that_it_just_started(
     database: str, make_world: Callable[..., CrashSite]

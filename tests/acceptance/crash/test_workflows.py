@@ -61,6 +61,7 @@ def test_the_next_plane_resumes_in_the_original_window_and_repeats_nothing(
     checked(world, death.story)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(("story", "database"), told_once())
 def test_an_uninterrupted_workflow_passes_its_listed_kill_points(
     story: Story, database: str, make_world: Callable[..., CrashSite]

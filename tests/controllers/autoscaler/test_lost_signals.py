@@ -81,7 +81,13 @@ def test_the_outage_of_a_source_is_one_notification_that_counts_its_services(sit
     assert [resolved for _, resolved in alerts(site.plane.store, "no_signal")] == [False, True]
 
 
-@pytest.mark.parametrize("pace", ["scale_down_step: 9", "behavior: {scaleDown: {stabilizationWindowSeconds: 0}}"])
+@pytest.mark.parametrize(
+    "pace",
+    [
+        pytest.param("scale_down_step: 9", marks=pytest.mark.deep),
+        "behavior: {scaleDown: {stabilizationWindowSeconds: 0}}",
+    ],
+)
 @pytest.mark.parametrize("source_fails", [False, True])
 @pytest.mark.parametrize(("count", "without_signal"), [(2, 4), (6, 6)])
 def test_a_fallback_is_a_minimum_while_the_signal_is_lost(site, pace, source_fails, count, without_signal):

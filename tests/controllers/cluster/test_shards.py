@@ -186,6 +186,7 @@ def test_a_fence_is_lost_even_if_its_shard_comes_back(planes):
         a.store.transact("late", lambda tx: tx.leases.check(old))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("clean", [True, False])
 def test_all_shards_of_a_lost_plane_move_at_once(planes, clean):
     a, b = two(planes)

@@ -291,7 +291,7 @@ def test_an_actuator_that_knows_no_steps_deploys_with_one_call(site):
     assert site.substrate.started == []
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_a_repair_does_not_wait_for_fifty_slow_rollouts(tmp_path, record_property):
     clock, names = SystemClock(), [f"slow-{number}" for number in range(50)]
     substrate = SteppedSubstrate(clock)

@@ -35,7 +35,7 @@ def test_the_accounts_of_an_approved_restore_are_true():
     assert (false, all(checked.values())) == ([], True), checked
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_an_outcome_names_the_version_that_is_rolling_out():
     false, checked = audit(generate_application(8200402))
     assert (false, checked["outcomes"]) == ([], 1)

@@ -109,6 +109,7 @@ def test_a_failed_revision_that_returns_pages_keeps_its_incident_and_is_no_way_b
         assert builds(world) == {Build()}
 
 
+@pytest.mark.deep
 def test_an_incident_stays_open_while_its_revision_is_watched_again():
     with running(replace(WEB, rollout=(), probed_by="", listens=True), COMPOSE) as world:
         world.begin(Event(0, "release", "web"), FIX)

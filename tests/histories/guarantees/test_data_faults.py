@@ -42,6 +42,7 @@ def rollbacks(world):
     return [each["state"] for each in world.get("/actions?kind=rollback_service")["items"]]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("database_is_checked", [True, False])
 def test_a_release_that_keeps_crashing_on_a_wrong_database_host_fails(database_is_checked):
     database = DB if database_is_checked else replace(DB, probed_by="")

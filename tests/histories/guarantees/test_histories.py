@@ -29,22 +29,16 @@ from tests.histories.guarantees.story import (
     shrink,
 )
 
-IN_CI = 4
-OF_REMAINING_KINDS = (16, 27, 28, 30, 39, 53, 78, 82, 122, 124, 177, 184)
-OF_RELEASES = (11, 46, 58, 66)  # they found wrong targets and stale rollbacks
-OF_FIXES = (16,)
-OF_DECISIONS = (46, 2003)
-OF_HOSTS = (0, 2, 8, 19, 24)
+IN_CI = 2
 STORED_IN_CI = {
-    "afterthoughts": range(5),
-    "folders": (3, 16, 20, 61, 74),
-    "job-images": (0, 2, 25),
-    "recreations": (3, 11),
-    "relapses": (0, 1, 5),
-    "sequels": range(7),
+    "afterthoughts": (0, 2, 4),
+    "folders": (3, 20, 61),
+    "job-images": (0, 25),
+    "recreations": (3,),
+    "relapses": (0, 5),
+    "sequels": (0, 2, 4),
 }
 OF_REJECTIONS = (8, 230, 231, 1018, 2019)
-OF_OUTAGES = (8, 188, 336)
 
 
 def check(story, arguments):
@@ -57,7 +51,6 @@ def check(story, arguments):
     "seeds",
     [
         range(IN_CI),
-        pytest.param(OF_REMAINING_KINDS, marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 44), marks=pytest.mark.deep) for first in range(IN_CI, 1000, 44)),
     ],
     ids=str,
@@ -70,7 +63,7 @@ def test_the_guarantees_hold(seeds):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(OF_RELEASES, marks=pytest.mark.slow),
+        pytest.param((11, 46), marks=pytest.mark.slow),  # they found wrong targets and stale rollbacks
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 200, 50)),
     ],
     ids=str,
@@ -83,8 +76,8 @@ def test_the_guarantees_hold_through_several_releases(seeds):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(4), marks=pytest.mark.slow),
-        pytest.param(range(4, 12), marks=pytest.mark.deep),
+        pytest.param(range(2), marks=pytest.mark.slow),
+        pytest.param(range(2, 12), marks=pytest.mark.deep),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(12, 212, 50)),
     ],
     ids=str,
@@ -97,7 +90,8 @@ def test_the_guarantees_hold_for_services_that_share_an_image(seeds):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(OF_OUTAGES, marks=pytest.mark.slow),
+        pytest.param((8,), marks=pytest.mark.slow),
+        pytest.param((336,), marks=pytest.mark.deep),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in range(0, 200, 50)),
     ],
     ids=str,
@@ -110,7 +104,7 @@ def test_the_guarantees_hold_through_outages_of_a_database(seeds):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param((6, 43), marks=pytest.mark.slow),
+        pytest.param((6,), marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 50), marks=pytest.mark.deep) for first in (0, 50)),
     ],
     ids=str,
@@ -120,13 +114,9 @@ def test_the_guarantees_hold_under_the_built_in_interval(seeds):
         check(generate_rare_passes(seed), f"--rare-passes {seed}")
 
 
-@pytest.mark.parametrize(
-    "seeds",
-    [pytest.param(OF_FIXES, marks=pytest.mark.slow), pytest.param((*range(30), 51), marks=pytest.mark.deep)],
-    ids=str,
-)
-def test_the_guarantees_hold_through_failing_fixes(seeds):
-    for seed in seeds:
+@pytest.mark.deep
+def test_the_guarantees_hold_through_failing_fixes():
+    for seed in (*range(30), 51):
         check(generate_fixes(seed), f"--fixes {seed}")
 
 
@@ -140,7 +130,7 @@ def test_the_guarantees_hold_when_a_job_or_a_snapshot_is_interrupted(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_DECISIONS, marks=pytest.mark.slow), pytest.param((*range(60), 91, 101), marks=pytest.mark.deep)],
+    [pytest.param((46,), marks=pytest.mark.slow), pytest.param((*range(60), 91, 101, 2003), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(seeds):
@@ -150,7 +140,7 @@ def test_the_guarantees_hold_when_a_person_decides_between_a_restore_and_a_fix(s
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(OF_HOSTS, marks=pytest.mark.slow), pytest.param((*range(60), 146), marks=pytest.mark.deep)],
+    [pytest.param((0, 8), marks=pytest.mark.slow), pytest.param((*range(60), 146), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_through_faults_of_the_host(seeds):
@@ -160,7 +150,7 @@ def test_the_guarantees_hold_through_faults_of_the_host(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(3), marks=pytest.mark.slow), pytest.param(range(3, 12), marks=pytest.mark.deep)],
+    [pytest.param(range(1), marks=pytest.mark.slow), pytest.param(range(1, 12), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_replica(seeds):
@@ -171,7 +161,7 @@ def test_the_guarantees_hold_when_a_release_ends_between_its_job_and_its_first_r
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param((5, 30), marks=pytest.mark.slow),
+        pytest.param((5,), marks=pytest.mark.slow),
         *(pytest.param(range(first, first + 20), marks=pytest.mark.deep) for first in (0, 20, 40)),
     ],
     ids=str,
@@ -201,7 +191,7 @@ def test_an_approved_restore_does_not_await_the_start_allowance_of_another_membe
     assert (findings, "It restored its data" in trace) == ([], True), trace
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_the_guarantees_hold_when_the_engine_rejects_a_write():
     for seed in OF_REJECTIONS:
         check(generate_rejections(seed), f"--rejections {seed}")
@@ -222,7 +212,7 @@ def test_the_guarantees_hold_through_steps_of_the_clock(seeds):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param((13, 15), marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)],
+    [pytest.param((13,), marks=pytest.mark.slow), pytest.param(range(60), marks=pytest.mark.deep)],
     ids=str,
 )
 def test_the_guarantees_hold_for_releases_that_run_without_serving(seeds):
@@ -230,15 +220,15 @@ def test_the_guarantees_hold_for_releases_that_run_without_serving(seeds):
         check(generate_symptoms(seed), f"--symptoms {seed}")
 
 
-def test_the_fixed_seeds_have_every_kind_of_event():
+def test_the_deep_tier_plays_every_kind_of_event():
     played = (
-        *map(generate, (*range(IN_CI), *OF_REMAINING_KINDS)),
-        *map(generate_releases, OF_RELEASES),
-        *map(generate_fixes, OF_FIXES),
+        *map(generate, range(200)),
+        *map(generate_releases, range(200)),
+        *map(generate_fixes, range(30)),
         *map(generate_rejections, OF_REJECTIONS),
-        *map(generate_decisions, OF_DECISIONS),
-        *map(generate_host_faults, OF_HOSTS),
-        *(stories(name)[number] for name, numbers in STORED_IN_CI.items() for number in numbers),
+        *map(generate_decisions, range(60)),
+        *map(generate_host_faults, range(60)),
+        *(story for name in SETS for story in stories(name).values()),
     )
     assert {event.kind for story in played for event in story.events} == set(KINDS)
 

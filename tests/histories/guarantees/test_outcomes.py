@@ -13,6 +13,7 @@ ALONE = replace(SHARED, shapes=(WEB,))
 WITH_DEPENDANT = replace(SHARED, shapes=(WEB, replace(SHARED.shape("queue"), needs="web")))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "story", [pytest.param(SHARED, marks=pytest.mark.deep), WITH_DEPENDANT], ids=["equals", "a dependant"]
 )
@@ -49,6 +50,7 @@ def test_the_incident_of_an_application_keeps_the_member_that_has_crashed(story)
         assert "queue 2.0 failed" in user.follow("See the incident")
 
 
+@pytest.mark.deep
 def test_a_persons_own_restore_of_an_application_opens_no_incident():
     with released(SHARED, "good") as (world, _):
         until(world, lambda: len(world.get("/watches?state=success")["items"]) == 2)

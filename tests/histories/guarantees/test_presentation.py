@@ -135,6 +135,7 @@ def test_the_writes_at_stake_precede_every_way_to_approve_a_restore():
         assert (shown.count("sets aside every write since"), "version 1.0" in shown) == (1, True), shown
 
 
+@pytest.mark.deep
 def test_the_rollback_of_a_healthy_release_offers_its_snapshot():
     web = replace(WEB, released_by="follow", volume=True, rollout=(("snapshot", ("/data",)),))
     with released(single(COMPOSE, web), "good") as (world, user):
@@ -148,7 +149,7 @@ def test_the_rollback_of_a_healthy_release_offers_its_snapshot():
         until(world, lambda: not world.get("/approvals?state=pending")["items"])
 
 
-@pytest.mark.parametrize("build", [1, 2])
+@pytest.mark.parametrize("build", [1, pytest.param(2, marks=pytest.mark.deep)])
 def test_an_approved_rollback_that_hangs_on_later_data_can_be_aborted_and_followed_by_a_restore(build):
     web = replace(WEB, released_by="follow", volume=True, rollout=(("snapshot", ("/data",)),))
     with released(single(COMPOSE, web), "good") as (world, user):

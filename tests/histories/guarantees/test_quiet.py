@@ -90,6 +90,7 @@ def test_a_daily_report_waits_for_its_time():
         assert heard(world, 400) == [("low", "web is updated to 2.0")]
 
 
+@pytest.mark.deep
 def test_a_daily_report_leaves_out_an_update_that_was_rolled_back_meanwhile():
     with running(*THREE[:2], phone={"report_at": "08:30"}) as world:
         release(world, "good", "web", "queue")
@@ -142,6 +143,7 @@ def test_a_deploy_that_fails_after_a_rollback_is_not_blamed_on_that_rollback(mon
     assert {each.running_has_served for each in failures if each and each.version == "3.0"} == {False}
 
 
+@pytest.mark.deep
 def test_the_page_for_an_old_version_that_fails_on_data_without_a_copy_quotes_both_errors(monkeypatch):
     def logs(engine, name, *_):
         return f"FATAL: error of build {engine._named(name).process.build.number}"
@@ -286,6 +288,7 @@ def test_an_agenda_that_would_not_fit_the_store_is_told_at_once(monkeypatch):
         assert heard(world, 200) == [("low", "web is updated to 2.0")]
 
 
+@pytest.mark.deep
 def test_a_report_names_the_restarts_around_a_gap_in_the_observations():
     with running(WEB) as world:
         world.begin(Event(0, "hang", "web"), None)

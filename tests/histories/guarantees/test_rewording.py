@@ -14,7 +14,7 @@ from tests.histories.guarantees.simulated.world import SimulatedWorld
 
 WORDS = ("Resolved:", "failed", "approve", "fleetwarden", "is down;", "denied,", "(X-1)", "waits.", "lorem")
 STORIES = [(name, number) for name in stored.SETS for number in stored.stories(name)]
-IN_CI = [STORIES[0], ("sequels", min(stored.stories("sequels")))]
+IN_CI = [("sequels", min(stored.stories("sequels")))]
 
 
 def reworded(seed):
