@@ -143,6 +143,7 @@ def test_unpinning_restarts_nothing_and_the_next_repair_has_the_current_password
     host.settles_at("2 app:pear-orchard")
 
 
+@pytest.mark.deep
 def test_unpinning_does_not_deploy_a_failed_release_again(host):
     rotate(host, "plum-orchard")
     with_password(host, "2", PINNED)

@@ -347,6 +347,7 @@ def test_repeated_crashes_do_not_apply_an_edit_while_another_replica_is_ready(ho
     assert "1 new" not in [what for _, what in host.starts()]
 
 
+@pytest.mark.deep
 def test_an_edit_that_a_repair_tried_is_rolled_back_if_it_fails(host):
     (host.folder / "bad-broken").touch()
     host.declare(word="broken")

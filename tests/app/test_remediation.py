@@ -24,6 +24,7 @@ def rule(kind, tier):
     return f"{AUTO}  - {{kind: {kind}_service, target: web, tier: {tier}}}\n"
 
 
+@pytest.mark.deep
 def test_a_crash_loop_backs_off_from_its_first_failure_and_pages_once_per_outage(site):
     site.declare(", version: a", replicas=1)
     site.restart()

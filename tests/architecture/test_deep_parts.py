@@ -22,7 +22,7 @@ def test_each_test_without_an_engine_is_in_one_part():
         assert sum(selects(deep.selection(group), node) for group in deep.GROUPS) == 1, node
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_the_shards_of_a_part_have_each_of_its_tests_once():
     def collected(*shard):
         command = [sys.executable, "-m", "pytest", "--collect-only", "--verbosity=-1", *shard, __file__]

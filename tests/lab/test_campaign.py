@@ -26,7 +26,7 @@ def command(folder, *arguments):
     return subprocess.run(program, cwd=folder, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_a_campaign_writes_evidence_that_verifies_only_under_its_key(tmp_path):
     key, pem = Ed25519PrivateKey.generate(), serialization.Encoding.PEM
     private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())

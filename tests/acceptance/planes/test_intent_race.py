@@ -16,6 +16,7 @@ RACERS = 4
 ROUNDS = 400 if FULL else 40
 
 
+@pytest.mark.deep
 @pytest.mark.needs("postgresql")
 def test_one_concurrent_revision_is_accepted_and_the_others_are_stale(postgresql: Cluster) -> None:
     url = postgresql.url(postgresql.empty_database())

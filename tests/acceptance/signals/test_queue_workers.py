@@ -92,6 +92,7 @@ def on(*, rq=(), celery=(), rabbitmq=()):
     return pytest.mark.parametrize("workers", [pytest.param(k, marks=m) for k, m in marks.items()], indirect=True)
 
 
+@pytest.mark.deep
 @on(celery=[DEEP], rabbitmq=[DEEP])
 def test_a_job_at_zero_starts_a_worker_without_waiting_for_the_periodic_tick(workers):
     workers.up(interval_s=3600, target=10)

@@ -159,7 +159,13 @@ def test_every_command_has_a_case():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("asked", "kind", "command"), CASES, ids=[str(each[0]) for each in CASES])
+@pytest.mark.parametrize(
+    ("asked", "kind", "command"),
+    [
+        pytest.param(*each, id=str(each[0]), marks=pytest.mark.deep if number % 3 else ())
+        for number, each in enumerate(CASES)
+    ],
+)
 def test_policy_test_and_explain_agree_with_the_plane(tmp_path, world, asked, kind, command):
     request = {"target": "web", "caller": "ann", "teams": ["dev"]} | asked
     policy_file, cases_file, answers = tmp_path / "tested.yml", tmp_path / "cases.yml", set()

@@ -20,7 +20,7 @@ from fleetwarden.testing import FakeSubstrate
 from tests.app.site import Site
 
 KINDS = ("start", "stop", "scale", "deploy", "rollback", "restart")
-HISTORIES = 1000 if os.environ.get("FLEETWARDEN_TEST_DEPTH") == "full" else 8
+HISTORIES = 1000 if os.environ.get("FLEETWARDEN_TEST_DEPTH") == "full" else 4
 DEFAULTS = "{tier: auto, rate_limit: {max: 999, window_s: 60}}"
 
 

@@ -12,7 +12,7 @@ from tests.histories.protocol.history import run
 from tests.histories.protocol.reporting import told
 
 FULL = os.environ.get("FLEETWARDEN_TEST_DEPTH", "quick") == "full"
-HISTORIES = int(os.environ.get("FLEETWARDEN_HISTORIES") or (10_000 if FULL else 80))
+HISTORIES = int(os.environ.get("FLEETWARDEN_HISTORIES") or (10_000 if FULL else 40))
 BLOCK = 100 if FULL else 20
 SHOWN = 3  # failing histories that a block reports in full
 
