@@ -250,8 +250,10 @@ def test_a_state_file_of_the_last_release_still_serves_a_rollback(bench, rig, tm
     bench.see(service)
     [file], [image_id] = (tmp_path / "docker").glob("*.json"), rig.inspect(".Id", IMAGE)
     bench.close()
-    file.write_text(json.dumps({"containers": {}, "images": {"container app": {TAG: image_id}}}))
-    with closing(DockerBench(tmp_path, rig)) as upgraded:
+    released = tmp_path / "upgraded/docker" / file.name  # a late probe of the first bench may still write its own
+    released.parent.mkdir(parents=True)
+    released.write_text(json.dumps({"containers": {}, "images": {"container app": {TAG: image_id}}}))
+    with closing(DockerBench(tmp_path / "upgraded", rig)) as upgraded:
         succeeds(act(upgraded, Kind.ROLLBACK, service, version=TAG))
     assert releases(rig) == ["1"]
 
