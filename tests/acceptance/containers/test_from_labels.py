@@ -92,6 +92,7 @@ def test_labels_and_variables_are_taken_as_typed_and_an_unsafe_target_is_left_ou
     assert "fleetwarden.protected is not honoured" in " ".join(bare.run("status").out.split())
 
 
+@pytest.mark.deep
 @pytest.mark.needs("registry")
 def test_each_cautious_label_keeps_its_container_from_an_update(bare, rig, tmp_path):
     labels = {

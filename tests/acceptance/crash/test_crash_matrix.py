@@ -1,6 +1,6 @@
 """The real plane, killed with SIGKILL at every instrumented step, restarted and audited.
 
-The quick depth kills once after each step, on alternating databases. The full depth kills before and after each step
+The quick depth kills once after each step, on one of the databases. The full depth kills before and after each step
 in every scenario, including later occurrences of a step (FLEETWARDEN_CRASH_DATABASES=both: on each database). It also
 runs every scenario without a kill, to check that all its steps are listed.
 """
@@ -43,7 +43,7 @@ def at_every_step_once() -> list[Case]:
 
 
 def at_each_step_once() -> list[Case]:
-    """One kill after each step, in the scenario that has had the fewest so far, on alternating databases."""
+    """One kill after each step, in the scenario that has had the fewest so far. Every fourth is on PostgreSQL."""
     chosen: list[Case] = []
     deaths: Counter[str] = Counter()
     by_kill: dict[str, list[Scenario]] = {}
@@ -53,7 +53,7 @@ def at_each_step_once() -> list[Case]:
     for number, (kill, candidates) in enumerate(sorted(by_kill.items(), key=lambda item: len(item[1]))):
         scenario = min(candidates, key=lambda one: deaths[one.name])
         deaths[scenario.name] += 1
-        chosen.append(Case(scenario, kill, KINDS[number % 2]))
+        chosen.append(Case(scenario, kill, KINDS[number % 4 == 3]))
     return chosen
 
 

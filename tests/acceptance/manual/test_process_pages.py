@@ -123,6 +123,7 @@ def test_use_the_console(world):
     eventually(lambda: world.pids("shop"))
 
 
+@pytest.mark.deep
 def test_troubleshoot(world):
     world.write("shop.py", NEEDS_SETTINGS)
     world.write("shop.conf", "")
@@ -144,6 +145,7 @@ def test_freeze(world):
         page.run()
 
 
+@pytest.mark.deep
 def test_storms(world):
     names = ("shop", "mail", "search", "wiki")
     declare(world, *names)
@@ -155,6 +157,7 @@ def test_storms(world):
         page.run()
 
 
+@pytest.mark.deep
 @pytest.mark.needs("postgresql")
 def test_postgresql(world, postgresql):
     start(world, "web", "worker")
@@ -165,6 +168,7 @@ def test_postgresql(world, postgresql):
         page.shows("fleetwarden up", lambda: plane.text)
 
 
+@pytest.mark.deep
 def test_two_teams(world):
     configure(world, "tokens.md#set-up-teams-and-approvers")
     start(world, "shop", "db")
@@ -172,6 +176,7 @@ def test_two_teams(world):
         page.run()
 
 
+@pytest.mark.deep
 def test_single_sign_on(world):
     with (
         mock_provider() as provider,
@@ -185,6 +190,7 @@ def test_single_sign_on(world):
         page.run()
 
 
+@pytest.mark.deep
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 def test_monitor_the_plane(world):
     plane = start(world, "web", "worker")
@@ -202,6 +208,7 @@ def test_back_up_and_restore(world):
         page.run()
 
 
+@pytest.mark.deep
 def test_extend_in_python(world):
     shutil.copy(ROOT / "tests/acceptance/signals/custom_plane.py", world.folder)
     (world.folder / "my_company.py").write_text(COMPANY)

@@ -29,7 +29,7 @@ def wait_as_a_reader(world, command, service):
     [
         ("README.md#watch-a-repair", "01-quickstart", "web"),
         pytest.param("docs/tutorial.md#restarts-and-autoscaling", "01-quickstart", "web", marks=pytest.mark.deep),
-        ("docs/tutorial.md#approvals", "02-approvals", "hello"),
+        pytest.param("docs/tutorial.md#approvals", "02-approvals", "hello", marks=pytest.mark.deep),
     ],
 )
 def test_the_documented_commands_print_what_the_page_shows(world, path, example, service):

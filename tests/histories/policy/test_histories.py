@@ -36,7 +36,7 @@ def test_every_change_was_allowed(tmp_path):
     assert missing(held, *KINDS) == []
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_a_crash_after_a_start_that_started_nothing_does_not_fail_the_pending_edit(tmp_path):
     audit(tmp_path, [100])  # the failed revision's restarts would no longer count, and a later one exceed the limit
 

@@ -84,7 +84,7 @@ def audit(folder, seeds):
     return counted
 
 
-@pytest.mark.slow
+@pytest.mark.deep
 def test_every_remedy_was_allowed(tmp_path):
     counted = audit(tmp_path, range(4))
     assert counted[Kind.RESTART, "ran"] > 0

@@ -29,12 +29,15 @@ MARKS = {
     "swarm": [pytest.mark.needs("docker"), pytest.mark.deep, not_on_podman("has no Swarm")],
     "kubernetes": pytest.mark.needs("kubernetes"),
 }
-# On a real engine, CI runs these for every kind, and the other tests only for a restart.
-EVERY_KIND = ("test_an_outcome_is_ok_and_true", "test_an_unknown_outcome_is_judged_done_only_if_the_call_took_effect")
+# On a real engine, CI runs the other tests only for a restart.
+KINDS_IN_CI = {
+    "test_an_outcome_is_ok_and_true": ACTUATED_KINDS,
+    "test_an_unknown_outcome_is_judged_done_only_if_the_call_took_effect": {Kind.RESTART, Kind.DEPLOY, Kind.SCALE},
+}
 
 
 def case(test, name, kind):
-    deep = name in ("docker", "kubernetes") and kind != Kind.RESTART and test not in EVERY_KIND
+    deep = name in ("docker", "kubernetes") and kind not in KINDS_IN_CI.get(test, {Kind.RESTART})
     return pytest.param(name, kind, marks=[MARKS[name], pytest.mark.deep] if deep else MARKS.get(name, ()))
 
 

@@ -151,7 +151,7 @@ def test_volumes_from_follows_an_owner_that_was_recreated(bench, rig):
         )
 
 
-@pytest.mark.parametrize("network", ["container:vpn", "host"])
+@pytest.mark.parametrize("network", ["container:vpn", pytest.param("host", marks=pytest.mark.deep)])
 def test_a_container_with_data_in_a_shared_network_is_deployed(bench, rig, network):
     container(bench, name="vpn", script="sleep 600")
     service = container(bench, f"--network={network}", "--volume=data:/data")
@@ -246,7 +246,7 @@ def test_a_rollback_uses_the_image_id_after_the_tag_has_moved(bench, rig):
     ("instruction", "evidence"),
     [
         ("CMD echo bad release; exit 3", "bad release"),
-        ("RUN touch /tmp/broken", "health"),
+        pytest.param("RUN touch /tmp/broken", "health", marks=pytest.mark.deep),
         pytest.param('CMD ["/nope"]', "/nope", marks=pytest.mark.deep),
     ],
 )
