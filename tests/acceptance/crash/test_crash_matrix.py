@@ -53,7 +53,7 @@ def at_each_step_once() -> list[Case]:
     for number, (kill, candidates) in enumerate(sorted(by_kill.items(), key=lambda item: len(item[1]))):
         scenario = min(candidates, key=lambda one: deaths[one.name])
         deaths[scenario.name] += 1
-        chosen.append(Case(scenario, kill, KINDS[number % 4 == 3]))
+        chosen.append(Case(scenario, kill, "postgresql" if number % 4 == 3 else "sqlite"))
     return chosen
 
 

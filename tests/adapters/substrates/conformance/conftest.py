@@ -29,7 +29,7 @@ MARKS = {
     "swarm": [pytest.mark.needs("docker"), pytest.mark.deep, not_on_podman("has no Swarm")],
     "kubernetes": pytest.mark.needs("kubernetes"),
 }
-# On a real engine, CI runs the other tests only for a restart.
+# The kinds for which CI runs each test on a real engine. A test that is not listed runs only for a restart.
 KINDS_IN_CI = {
     "test_an_outcome_is_ok_and_true": ACTUATED_KINDS,
     "test_an_unknown_outcome_is_judged_done_only_if_the_call_took_effect": {Kind.RESTART, Kind.DEPLOY, Kind.SCALE},
