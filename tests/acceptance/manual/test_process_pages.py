@@ -103,7 +103,7 @@ def test_deploy_and_roll_back(world):
         registry = f"version: 1\nservices:\n{page.block('name: shop')}  watch: {{window_s: 5, poll_s: 1, grace_s: 1}}\n"
         world.write("fleet.yml", registry.replace('"1.1"', '"1.0"'))
         start(world, "shop")
-        eventually(lambda: world.ask("/services/shop/versions")["known"])
+        eventually(lambda: [each["phase"] for each in world.ask("/services/shop/releases")["items"]] == ["passed"])
         world.write("fleet.yml", registry)
         await_approval(world)
         page.run("approvals grant")
