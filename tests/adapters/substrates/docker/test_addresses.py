@@ -150,6 +150,7 @@ def test_a_rollback_whose_address_is_taken_reports_that_and_leaves_the_neighbour
 @pytest.mark.parametrize("detached", [False, True])
 def test_a_replacement_does_not_take_the_address_of_a_stopping_neighbour(bench, rig, monkeypatch, detached):
     web, _ = shop(bench, rig)
+    rig.docker("run", "--detach", "--network=shop_default", "--name=client", IMAGE)  # may know the proxy's address
     proxy = bench.service("proxy", docker={"compose": {"project": "shop", "service": "proxy"}})
     before, endpoint = attachments(rig, "shop-proxy-1"), bench.substrate.observer.endpoint(web.spec)
     [web_id], sent, due, stopped = rig.inspect(".Id", WEB), Event(), Event(), Event()
