@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
@@ -124,6 +125,17 @@ class Rig:
         finally:
             plugin.unlink()
             plugin.symlink_to(before)
+
+    @contextmanager
+    def recording_starts_and_exits(self, path):
+        """Write these events to a file as they happen, in JSON lines. The engine itself keeps only its last 256."""
+        filters = ["--filter=type=container", "--filter=event=start", "--filter=event=die", f"--since={time.time()}"]
+        command = [SCRIPT, "run", self.folder, "docker", "events", *filters, "--format={{json .}}"]
+        with path.open("w") as file, subprocess.Popen(command, stdout=file) as process:
+            try:
+                yield
+            finally:
+                process.kill()
 
     @contextmanager
     def small_disk(self, size_mb):

@@ -2,7 +2,7 @@
 
 import json
 import signal
-import time
+from itertools import accumulate
 from pathlib import Path
 
 import pytest
@@ -279,29 +279,32 @@ def test_a_restore_that_cannot_work_is_refused_and_calls_no_member_back(world, r
     assert "has gone back without it" in roll_back("shop-worker", "--with-data")
 
 
-def runs_at_once(rig, since):
-    """The most containers of the service db that have run at one time, by the engine's events."""
-    filters = ("--filter=label=com.docker.compose.service=db", "--filter=event=start", "--filter=event=die")
-    events = rig.docker("events", f"--since={since}", "--until=0s", *filters, "--format={{.Action}} {{.Actor.ID}}")
-    running, most = 1, 1
-    for line in events.splitlines():
-        running += 1 if line.startswith("start") else -1
-        most = max(most, running)
-    return most
+@pytest.fixture
+def events(rig, tmp_path):
+    with rig.recording_starts_and_exits(tmp_path / "events"):
+        yield tmp_path / "events"
+
+
+def running_servers(events):
+    """How many containers of the service db ran after each of their starts and exits."""
+    recorded = map(json.loads, events.read_text().splitlines())
+    own = [each for each in recorded if each["Actor"]["Attributes"].get("com.docker.compose.service") == "db"]
+    return list(accumulate(1 if each["Action"] == "start" else -1 for each in own))
 
 
 @pytest.mark.parametrize("rounds", [1, pytest.param(20, marks=pytest.mark.deep)])
-def test_an_application_and_its_database_that_update_at_once_never_run_two_servers(world, rig, shop, rounds):
+def test_an_application_and_its_database_that_update_at_once_never_run_two_servers(world, rig, shop, events, rounds):
     database = shop.images.shop.replace("shop", "db")
     shop.images.push("db", "latest", "1")
     shop.up(db={"image": database, "labels": {"fleetwarden.follow": "digest"}}, web={"depends_on": {}})
     for number in range(1, rounds + 1):
-        version, since = str(number + 1), time.time()
+        version = str(number + 1)
         shop.images.push("db", "latest", version)
         shop.images.push("shop", "latest", version, f"until {SQL} 'select 1'; do sleep 0.2; done; {SERVES}")
         check(world)
         assert shop.ended("deploy", 2 * number) == ["succeeded"] * (2 * number)
-        assert (runs_at_once(rig, since), rig.version("shop-web-1")) == (1, version)
+        assert rig.version("shop-web-1") == version
         assert rig.docker("exec", "shop-db-1", "sh", "-c", "echo $VERSION") == version
         wait_for(lambda: not world.ask("/watches?state=running")["items"], lambda: world.run("status").out)
+        assert set(running_servers(events)) == {0, 1}
     assert shop.sql("select count(text) from notes") == "50"

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from tests.acceptance.containers.vandal.layouts import PLAIN_FILE, Host
 from tests.acceptance.containers.vandal.projects import PART, REMOVABLE, Projects, tool
-from tests.docker_rig import IMAGE, SCRIPT
+from tests.docker_rig import IMAGE
 
 DISK_MB, FREE_MB = 400, {Host.TIGHT: 100, Host.FULL: 30}  # the plane's reserve is a tenth of that disk
 OWN_FILES, OWN_FILE = "its own files", "/app/uploads/list.json"
@@ -57,7 +57,7 @@ class Site:
                 stack.enter_context(self.rig.small_disk(DISK_MB))
             stack.callback(self.rig.clear)
             self._start()
-            stack.enter_context(self._engine_events())
+            stack.enter_context(self.rig.recording_starts_and_exits(self.folder / "events"))
             yield self
 
     @contextmanager
@@ -92,16 +92,6 @@ class Site:
             yield
         finally:
             self._inside("umount", "--lazy", REMOVABLE)
-
-    @contextmanager
-    def _engine_events(self):
-        filters = ["--filter=type=container", "--filter=event=start", "--filter=event=die"]
-        command = [SCRIPT, "run", self.rig.folder, "docker", "events", *filters, "--format={{json .}}"]
-        with (self.folder / "events").open("w") as file, subprocess.Popen(command, stdout=file) as process:
-            try:
-                yield
-            finally:
-                process.kill()
 
     def _start(self):
         self._volumes = self.rig.docker("info", "--format={{.DockerRootDir}}/volumes")
