@@ -78,6 +78,9 @@ def of_rollout(request: ActionRequest, histories: Mapping[str, History]) -> Effe
     stopped = [*members, *(each.name for each in companions)]
     effect = Effect(moves=_names(members), failed_at=_failed_at(request, histories.get(request.target)))
     effect = replace(effect, may_stop=_names(impact.get(MAY_STOP, ())))
+    if request.kind == Kind.DEPLOY:
+        found_earlier = _stopped_by_last_deploys(histories.values()).difference(stopped)
+        effect = replace(effect, may_stop=_names([*effect.may_stop, *found_earlier]))
     stops_together = application is not None and bool(application.stops_for_s)
     if request.kind == Kind.ROLLBACK and (SNAPSHOT in request.params or stops_together):
         return _with_restore(replace(effect, stops=_names(stopped)), request, histories, companions)
@@ -86,6 +89,15 @@ def of_rollout(request: ActionRequest, histories: Mapping[str, History]) -> Effe
         return replace(effect, stops=_names(stopped)) if stops_together else effect
     own = (request.target, *(each.name for each in companions))
     return replace(effect, stops=_names(own)) if impact.get(COPIES) else effect
+
+
+def _stopped_by_last_deploys(histories: Iterable[History]) -> set[str]:
+    """Return the companions of each service's last deploy. They include servers that only a connection reveals."""
+    names = set[str]()
+    for history in histories:
+        records = (each.protection for each in history.releases if each.is_deploy and each.protection is not None)
+        names.update(each.name for each in next(records, Protection()).companions)
+    return names
 
 
 def _with_restore(
