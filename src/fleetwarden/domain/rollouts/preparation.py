@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from fleetwarden.domain.actions import Kind
 from fleetwarden.domain.availability.outages import OUTAGE_MIN
 from fleetwarden.domain.failures import Halted
+from fleetwarden.domain.lifecycles import DataState
 from fleetwarden.domain.protection.record import Protection, names_of
 from fleetwarden.domain.records import Record
 from fleetwarden.domain.releases.versions import ROLLOUTS, SUPERSEDED
@@ -98,7 +99,12 @@ def decide(rollout: Rollout, view: View, situation: Situation) -> Decision:
 
 
 def _cancelled_for_gap(rollout: Rollout, record: Protection, view: View, situation: Situation) -> Decision | None:
-    """End an automatic update that finds a place without a copy which nobody has agreed to. The next one then asks."""
+    """End an automatic update that finds a place without a copy which nobody has agreed to. The next one then asks.
+
+    Once any member has changed the application's data, the update goes on, since the old version may no longer fit.
+    """
+    if situation.application.data is not DataState.UNCHANGED:
+        return None
     if situation.accepted is None or not (places := record.unanswered(situation.accepted)):
         return None
     ended = halted(rollout, SUPERSEDED, Halted.FOUND_UNPROTECTED.of(places=names_of(places)))
